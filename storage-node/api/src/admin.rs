@@ -115,6 +115,7 @@ impl Admin {
             .finish()
     }
 
+    /// Returns this node's status. Until the database is open, the status comes from the bootstrap.
     fn node_status(&self) -> NodeStatus {
         if let Some(database) = self.database.get() {
             return database.status.node_status();
@@ -149,6 +150,7 @@ pub(super) async fn answer(
     http::Response::from_parts(parts, Full::new(body))
 }
 
+/// Answers with the status of the cluster and of its backup store.
 async fn database(admin: Permitted) -> Response {
     match admin.database.get() {
         Some(database) => {
@@ -171,6 +173,7 @@ async fn node(admin: Permitted) -> Response {
     Json(admin.node_status()).into_response()
 }
 
+/// Moves leadership away from the named node, and answers with the number of leaders that moved.
 async fn drain_leaders(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(database) = admin.database.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
@@ -184,6 +187,7 @@ async fn drain_leaders(admin: Permitted, Path(name): Path<String>) -> Response {
     }
 }
 
+/// Answers with a report on the partitions of the named table.
 async fn partitions(admin: Permitted, Path(name): Path<String>) -> Response {
     let Some(database) = admin.database.get() else { return ask_another() };
     match database.reshape.partitions_of(&name, Instant::now() + NODES_TIMEOUT).await {
@@ -251,6 +255,7 @@ fn answer_with<T: Serialize>(answer: Result<T, ApiError>) -> Response {
     }
 }
 
+/// Raises the format level of this node's cluster, and then of the other Regions that the process serves.
 async fn raise_formats(admin: Permitted, Path(level): Path<u8>) -> Response {
     let Some(database) = admin.database.get() else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, "this node is not part of a cluster");
@@ -270,6 +275,7 @@ async fn raise_formats(admin: Permitted, Path(level): Path<u8>) -> Response {
     }
 }
 
+/// Returns `error` as a JSON response, with the HTTP status of its code.
 fn refuse(error: &ApiError) -> Response {
     let status =
         StatusCode::from_u16(error.code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

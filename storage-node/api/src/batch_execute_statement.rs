@@ -89,6 +89,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(response(&prepared, &answers, request.return_consumed_capacity))
 }
 
+/// Parses one statement of the batch. It refuses `EXISTS`, which needs a transaction.
 fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
     match parse_statement(&asked.statement, &asked.parameters)? {
         Statement::Exists(_) => Err(ApiError::validation(EXISTS_ALONE)),
@@ -96,6 +97,7 @@ fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
     }
 }
 
+/// Authorizes `statement` as a part of the batch, and then looks up its table.
 async fn target<'a>(
     gate: &Gate<'a>,
     statement: &'a Statement,
@@ -118,6 +120,7 @@ fn check_kinds(statements: &[Result<Statement, ApiError>]) -> Result<(), ApiErro
     Ok(())
 }
 
+/// Refuses the batch if two statements name the same item.
 fn check_distinct(prepared: &[Prepared<'_>]) -> Result<(), ApiError> {
     let mut named = NamedItems::default();
     for Target { statement, table, .. } in
@@ -132,6 +135,7 @@ fn check_distinct(prepared: &[Prepared<'_>]) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// Executes one statement. A failure becomes the statement's answer, so it does not fail the batch.
 async fn run_one(prepared: &Prepared<'_>) -> Answer {
     let failed = |failure: Failure, units: f64| Answer {
         item: Err(failure),
@@ -162,6 +166,7 @@ async fn run_one(prepared: &Prepared<'_>) -> Answer {
     }
 }
 
+/// Executes a write, and returns the JSON of the attributes that it returns, if any, and the consumed capacity.
 async fn write_one(
     target: &Target<'_>,
     on_failure: ReturnValuesOnConditionCheckFailure,
@@ -206,6 +211,7 @@ fn attempted_units(statement: &Statement) -> f64 {
     }
 }
 
+/// Returns the response body and counts each table's usage. If all statements failed, it neither counts nor reports capacity.
 fn response(prepared: &[Prepared<'_>], answers: &[Answer], mode: ReturnConsumedCapacity) -> Bytes {
     let mut body = Body::begin(answers.len() * 256);
     let both = || prepared.iter().zip(answers);

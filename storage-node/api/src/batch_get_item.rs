@@ -69,6 +69,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(response(&reads, &answers, mode, gate.body().len()))
 }
 
+/// Returns the primary keys that the request asks of `table`. It refuses duplicates.
 fn keys_of(table: &Table, asked: &KeysAndAttributes) -> Result<Vec<PrimaryKey>, ApiError> {
     let keys = asked.keys.iter().map(|key| table.key_schema.key_from_map(key));
     let keys: Vec<PrimaryKey> = keys.collect::<Result<_, _>>()?;
@@ -105,6 +106,8 @@ async fn read_tables(
     }
 }
 
+/// Reads one table's keys in rounds, and reserves memory for each round.
+/// It stops at the first item that does not fit the response. `processed` counts the keys before that item.
 async fn read_table(
     call: &mut Call<'_>,
     read: &TableRead,

@@ -112,6 +112,7 @@ async fn checked_writes<'a>(
     Ok(writes)
 }
 
+/// Returns the response body, with the writes in `left` as `UnprocessedItems`. It also counts the usage of the writes in `done`.
 async fn response(
     call: &Call<'_>,
     mut done: BTreeMap<&str, Done<'_>>,

@@ -123,6 +123,7 @@ impl<'a> Gate<'a> {
         self.authorize_with(action, resource, Facts::default())
     }
 
+    /// Authorizes `action` on the ARN `resource`, with `facts` for the conditions of policies.
     pub(super) fn authorize_with(
         &self,
         action: &str,
@@ -152,6 +153,7 @@ impl<'a> Gate<'a> {
         self.authorize_table_with(action, name, Facts::default())
     }
 
+    /// Authorizes `action` on the table `name`, with `facts` for the conditions of policies.
     pub(super) fn authorize_table_with(
         &self,
         action: &'static str,
@@ -205,6 +207,7 @@ impl<'a> Gate<'a> {
         )
     }
 
+    /// Decides `permission` by the table's rules in this node's catalog, and notes the resource for the audit log.
     fn check(&self, permission: Permission<'_>) -> Result<Call<'a>, ApiError> {
         let permission = Permission { table: self.table_name(permission.table)?, ..permission };
         stator_kit::trace::record_table(permission.table);
@@ -234,6 +237,7 @@ impl<'a> Gate<'a> {
         self.checks.lock().refusal.clone().filter(|_| self.is_first_try).map_or(Ok(()), Err)
     }
 
+    /// Returns the `Call` if `decision` allows it, or else records the refusal. A denied access replaces an earlier refusal.
     fn pass(&self, decision: Result<(), ApiError>) -> Result<Call<'a>, ApiError> {
         if let Err(refusal) = &decision {
             let held = &mut self.checks.lock().refusal;

@@ -113,6 +113,7 @@ pub(super) fn write_reports<'a>(
     }
 }
 
+/// Writes the units of each index as the object `member`, or nothing if `indexes` is empty.
 fn write_indexes(member: &str, indexes: &BTreeMap<String, f64>, report: &mut Object<'_>) {
     if indexes.is_empty() {
         return;

@@ -23,6 +23,7 @@ pub(super) async fn run(gate: &Gate<'_>, is_dev: bool) -> Result<Bytes, ApiError
     Ok(answer)
 }
 
+/// Waits until this node's catalog no longer has the table as `DELETING`. The caller has to limit the wait.
 async fn until_gone(call: &Call<'_>, name: &str) {
     let catalog = call.database.cluster.catalog();
     let mut versions = catalog.versions();

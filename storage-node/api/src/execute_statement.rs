@@ -51,6 +51,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     }
 }
 
+/// Returns the response body of a `SELECT`. The `NextToken` of an unfinished read is encoded with `digest`.
 fn selected_response(
     selected: Selected,
     select: &Select,
@@ -74,6 +75,7 @@ fn selected_response(
     Ok(body.end())
 }
 
+/// Returns the response body of a write. `Items` has the attributes that `RETURNING` asks for, or is empty.
 fn written_response(
     outcome: &WriteOutcome,
     statement: &Statement,

@@ -66,6 +66,7 @@ fn statements(request: &ExecuteTransactionRequest) -> Result<Vec<Statement>, Api
     Ok(statements)
 }
 
+/// Refuses what a transaction does not support: a `RETURNING` clause, or an index.
 fn check_statement(statement: &Statement) -> Result<(), ApiError> {
     if statement.returning() != ReturnValues::None {
         return Err(ApiError::validation(
@@ -103,6 +104,7 @@ async fn tables(
     tables.finish()
 }
 
+/// Executes a transaction of `SELECT` statements and returns the response body. Each statement must name one distinct item.
 async fn read(
     call: &Call<'_>,
     request: &ExecuteTransactionRequest,
@@ -144,6 +146,7 @@ fn write_columns(stored: &StoredItem, select: &&Select, out: &mut Vec<u8>) -> Re
     Ok(())
 }
 
+/// Executes a transaction of writes and condition checks, and returns the response body.
 async fn write(
     call: &Call<'_>,
     request: &ExecuteTransactionRequest,
@@ -224,6 +227,7 @@ fn token(request: &ExecuteTransactionRequest) -> Option<TransactionToken> {
     Some(TransactionToken::new(token, &parameters))
 }
 
+/// Refuses the transaction if two statements name the same item.
 fn check_distinct<'a>(
     mut targets: impl Iterator<Item = (&'a Table, &'a PrimaryKey)>,
 ) -> Result<(), ApiError> {

@@ -33,6 +33,7 @@ struct LongPoll {
 }
 
 impl LongPoll {
+    /// Returns the request's `StatorWaitMillis`, capped at `WAIT_MAX`, or `None` if the body has none.
     fn of(body: &[u8]) -> Result<Option<Duration>, ApiError> {
         let Ok(Self { wait_millis: Some(millis) }) = serde_json::from_slice(body) else {
             return Ok(None);
@@ -108,6 +109,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(answer)
 }
 
+/// Decodes a stored stream record into the form that `GetRecords` returns.
+/// The event id is a hash of the stream, partition and position, so every read of the record gets the same id.
 fn record(
     call: &Call<'_>,
     source: &StreamSource,

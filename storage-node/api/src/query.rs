@@ -119,6 +119,7 @@ fn range_after(
     Ok(if forward { (Bound::Excluded(key), upper) } else { (lower, Bound::Excluded(key)) })
 }
 
+/// Whether `key` satisfies the lower bound.
 fn above(lower: &Bound<Vec<u8>>, key: &[u8]) -> bool {
     match lower {
         Bound::Included(low) => key >= low.as_slice(),
@@ -127,6 +128,7 @@ fn above(lower: &Bound<Vec<u8>>, key: &[u8]) -> bool {
     }
 }
 
+/// Whether `key` satisfies the upper bound.
 fn below(upper: &Bound<Vec<u8>>, key: &[u8]) -> bool {
     match upper {
         Bound::Included(high) => key <= high.as_slice(),

@@ -15,6 +15,7 @@ struct Named {
     table_name: String,
 }
 
+/// Answers `DescribeTableReplicaAutoScaling` and `UpdateTableReplicaAutoScaling`. An update also needs the right to `UpdateTable`.
 pub(super) async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     // Checks the members, and has the answer for a table without replicas.
     let request = UnbuiltRequest::parse(operation, gate.body())?;

@@ -30,6 +30,7 @@ pub(super) async fn to_point_in_time(gate: &Gate<'_>) -> Result<Bytes, ApiError>
     call.database.backups.restore_to_point_in_time(&request, call.deadline).await
 }
 
+/// Checks that the caller may read and write all items of the table that a restore creates.
 fn authorize_target<'a>(gate: &Gate<'a>, name: &str) -> Result<Call<'a>, ApiError> {
     use Operation::{BatchWriteItem, DeleteItem, GetItem, PutItem, Query, Scan, UpdateItem};
     let authorize = |operation: Operation| {

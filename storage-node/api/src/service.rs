@@ -249,6 +249,7 @@ impl Api {
             && (self.console.needs_key || stator_console::names_this_machine(&parts.headers))
     }
 
+    /// Answers a call to IAM, STS or Application Auto Scaling, which share the port with DynamoDB.
     async fn other_service(
         &self,
         protocol: OtherProtocol,
@@ -265,6 +266,7 @@ impl Api {
         }
     }
 
+    /// Answers a DynamoDB request, and records it in the metrics, the trace and the audit log.
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         let started = Instant::now();
         let operation = operation(&parts.headers);
@@ -295,6 +297,7 @@ impl Api {
         self.front.respond(&parts.headers, content_type, answer, memory).await
     }
 
+    /// Authenticates and executes `call`, and returns the response body. It fills `trail` for the audit log, even if the call fails.
     async fn run(
         &self,
         call: ApiCall,
@@ -339,6 +342,7 @@ impl Api {
         Ok(answer)
     }
 
+    /// Returns the database of `claimed_region` if the process serves several Regions, or else the node's own.
     async fn database_of(
         &self,
         claimed_region: Option<&str>,
@@ -377,6 +381,7 @@ fn is_from_browser(parts: &Parts) -> bool {
     accepted.is_some_and(|types| types.contains("application/xhtml+xml"))
 }
 
+/// Runs the handler of `operation`, and returns the response body.
 async fn dispatch(operation: Operation, gate: &Gate<'_>, port: &Port) -> Result<Bytes, ApiError> {
     match operation {
         Operation::GetItem => super::get_item::run(gate).await,

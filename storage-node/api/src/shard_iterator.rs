@@ -69,6 +69,7 @@ impl ShardPlace {
     }
 }
 
+/// Returns the stream ARN and the position in `iterator`, or `None` if its form, version or checksum is wrong.
 fn read(iterator: &str, cluster_id: u128) -> Option<(&str, ShardPlace)> {
     let (rest, encoded) = iterator.rsplit_once('|')?;
     let (arn, version) = rest.rsplit_once('|')?;
@@ -83,6 +84,7 @@ fn read(iterator: &str, cluster_id: u128) -> Option<(&str, ShardPlace)> {
     Some((arn, postcard::from_bytes(body).ok()?))
 }
 
+/// Returns an iterator's checksum. The cluster id is the seed, so that another cluster refuses the iterator.
 fn checksum(arn: &str, body: &[u8], cluster_id: u128) -> u64 {
     let [low, high] = [cluster_id, cluster_id >> 64]
         .map(|part| u64::try_from(part & u128::from(u64::MAX)).unwrap_or_default());

@@ -73,6 +73,7 @@ impl Units {
     }
 }
 
+/// Appends a transaction's `ConsumedCapacity` to `body`, in the detail that `mode` asks for.
 fn append(body: &mut Body, mode: ReturnConsumedCapacity, capacity: &Capacity<'_>) {
     let (kind, by_table) = (capacity.usage, &capacity.by_table);
     if mode == ReturnConsumedCapacity::None {
@@ -93,6 +94,7 @@ fn append(body: &mut Body, mode: ReturnConsumedCapacity, capacity: &Capacity<'_>
     });
 }
 
+/// Writes the units of each index as the object `member`, or nothing if `indexes` is empty.
 fn write_indexes(
     member: &str,
     kind: Usage,
@@ -111,6 +113,7 @@ fn write_indexes(
     object.end();
 }
 
+/// Writes `units` twice: as `CapacityUnits`, and as the read or write units of `kind`.
 fn append_units(kind: Usage, units: f64, object: &mut Object<'_>) {
     let member = match kind {
         Usage::Read => "ReadCapacityUnits",

@@ -28,6 +28,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     transaction::read(&call, &keys, &names, mode, &projections, write_projected).await
 }
 
+/// Returns the primary key of each read, after checking the key and projection against the table's schema.
 fn keys_of(
     gets: &[TransactGet],
     tables: &[Arc<Table>],

@@ -54,6 +54,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     Ok(body.end())
 }
 
+/// Returns the primary key of each action. It also refuses a put with an empty index key, and an invalid assignment.
 fn keys_of(
     items: &[TransactWriteItem],
     tables: &[Arc<Table>],
@@ -79,6 +80,7 @@ fn keys_of(
     keys.finish()
 }
 
+/// Returns the primary key of `action`, after checking how its expressions use key attributes.
 fn key_of(
     table: &Table,
     action: &TransactWriteAction,

@@ -9,6 +9,7 @@ use stator_model::table::table_name_of;
 use super::call::Gate;
 use super::request::newest_catalog;
 
+/// Answers an operation whose feature Stator lacks. It first validates and authorizes the request, and checks that its table exists.
 pub(super) async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = UnbuiltRequest::parse(operation, gate.body())?;
     let action = operation.action();

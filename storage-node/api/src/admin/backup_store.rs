@@ -16,6 +16,7 @@ pub(super) struct CheckQuery {
     contents: bool,
 }
 
+/// Requests a check of the backup store. The answer has the time of the request, not the result.
 pub(super) async fn check(admin: Permitted, Query(query): Query<CheckQuery>) -> Response {
     let Some(database) = admin.database.get() else { return ask_another() };
     let begun =

@@ -70,6 +70,7 @@ pub(super) async fn usage(
     answer.await.unwrap_or_else(|error| refused(&error))
 }
 
+/// Answers with the hot keys of a table or global index. The status is 409 if contributor insights are off.
 async fn hot_keys_of(
     caller: &TableCaller,
     name: &str,
@@ -97,6 +98,8 @@ async fn hot_keys_of(
     Ok(Json(visible(report, &rights, usize::try_from(limit).unwrap_or(0))).into_response())
 }
 
+/// Returns `report` as JSON, with at most `limit` keys for each rule.
+/// It omits the keys that the caller may not read, because a key is part of an item's data.
 fn visible(report: HotKeysReport, rights: &Rights<'_>, limit: usize) -> Value {
     let HotKeysReport { throttled_keys_only, from_millis, to_millis, rules, missing_nodes } =
         report;
@@ -127,6 +130,7 @@ fn visible(report: HotKeysReport, rights: &Rights<'_>, limit: usize) -> Value {
     answer
 }
 
+/// Answers with the daily usage of the tables that the caller may describe, or of the one table in `question`.
 async fn usage_of(caller: &TableCaller, question: UsageQuestion) -> Result<Response, ApiError> {
     let database = newest(caller).await?;
     let may_describe = |name: &str| {
@@ -173,6 +177,7 @@ impl<'a> Rights<'a> {
         Self { authorizer: caller.authorizer(database), name, index, table }
     }
 
+    /// Checks that the caller may run `operation` on the table or index.
     fn check(&self, operation: Operation, facts: Facts<'_>) -> Result<(), ApiError> {
         let permission =
             Permission { action: operation.action(), table: self.name, index: self.index, facts };
@@ -208,6 +213,7 @@ fn parsed<T>(question: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> 
     question.map(|Query(question)| question).map_err(|why| ApiError::validation(why.body_text()))
 }
 
+/// Returns `value` if it is in `1..=most`, or else a validation error for the parameter `name`.
 fn within(name: &str, value: u64, most: u64) -> Result<u64, ApiError> {
     if (1..=most).contains(&value) {
         return Ok(value);
@@ -215,6 +221,7 @@ fn within(name: &str, value: u64, most: u64) -> Result<u64, ApiError> {
     Err(ApiError::validation(format!("{name} must be between 1 and {most}")))
 }
 
+/// Returns `error` as a JSON response. A denied access gets status 403 in place of DynamoDB's status.
 fn refused(error: &ApiError) -> Response {
     let mut response = refuse(error);
     if error.code == ErrorCode::AccessDeniedException {

@@ -34,12 +34,14 @@ impl Caches {
         Self { names, client: HttpClient::new(options, tasks) }
     }
 
+    /// Scrapes all caches concurrently, under one deadline.
     async fn metrics(&self) -> Vec<ProcessMetrics> {
         let deadline = Instant::now() + CACHE_TIMEOUT;
         let asked = self.names.iter().map(|name| self.metrics_behind(name, deadline));
         join_all(asked).await.concat()
     }
 
+    /// Resolves `name` and scrapes its addresses. A name that does not resolve yields one entry with the problem.
     async fn metrics_behind(&self, name: &str, deadline: Instant) -> Vec<ProcessMetrics> {
         let Ok(Ok(addresses)) = timeout_at(deadline, tokio::net::lookup_host(name)).await else {
             let problem = "no cache runs under this name".to_owned();
@@ -51,6 +53,7 @@ impl Caches {
         join_all(asked).await
     }
 
+    /// Returns the text of `/metrics` at `address`, or why the scrape failed.
     async fn metrics_at(&self, address: SocketAddr, deadline: Instant) -> Result<String, String> {
         let request = http::Request::get(format!("http://{address}/metrics")).body(Bytes::new());
         let request = request.map_err(|error| error.to_string())?;
@@ -70,6 +73,7 @@ fn of_one_family(addresses: BTreeSet<SocketAddr>) -> impl Iterator<Item = Socket
     addresses.into_iter().filter(move |address| address.is_ipv4() == has_ipv4).take(ADDRESSES_MAX)
 }
 
+/// Answers with the metrics of the nodes and of the caches.
 pub(super) async fn metrics(admin: Permitted) -> Response {
     let Some(database) = admin.database.get() else { return ask_another() };
     let (nodes, caches) = tokio::join!(database.status.metrics_of_nodes(), admin.caches.metrics());

@@ -129,6 +129,7 @@ pub(super) struct TableCaller {
 }
 
 impl TableCaller {
+    /// Returns the database of the caller's Region if the process serves several, or else the node's own.
     pub(super) async fn database(&self) -> Result<Arc<Database>, ApiError> {
         let Admin { guard, others, .. } = &*self.admin;
         match (self.region.as_deref().filter(|region| *region != guard.region), others) {
@@ -219,6 +220,7 @@ async fn verify(
     response
 }
 
+/// Returns who sent an admin request. A request without a key id passes unverified if the node takes any caller.
 async fn authenticate(guard: &Guard, parts: &Parts, body: &[u8]) -> Result<Requester, ApiError> {
     if guard.takes_any_caller() && claimed_key_id(parts).is_none() {
         return Ok(Requester::unverified(parts));
@@ -227,6 +229,7 @@ async fn authenticate(guard: &Guard, parts: &Parts, body: &[u8]) -> Result<Reque
     Ok(caller.map_err(|error| not_verified(&error))?.requester)
 }
 
+/// Returns the request's parameters for the audit log: the members of the body, the method and the path.
 fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
     // Raw values, because a handler ignores an unknown member that `Value` would refuse.
     let mut members: BTreeMap<String, Option<Box<RawValue>>> =

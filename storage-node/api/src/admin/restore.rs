@@ -94,6 +94,7 @@ pub(super) struct Question {
     compare: bool,
 }
 
+/// Answers with the state of a table's recent restore. `compare` also asks for the table's contents, to compare with the files.
 pub(super) async fn restored(
     admin: Permitted,
     Query(Question { table, compare }): Query<Question>,
@@ -110,6 +111,7 @@ pub(super) async fn recoverable(admin: Permitted, Query(at): Query<At>) -> Respo
     answer(database.backups.recoverable(&at.location).await)
 }
 
+/// Restores a cluster from a location. A repeated request joins the restore that is under way.
 pub(super) async fn restore_cluster(
     admin: Permitted,
     Json(request): Json<RestoreClusterRequest>,

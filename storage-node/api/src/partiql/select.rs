@@ -123,6 +123,7 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Returns the table or index that a `SELECT` reads, after checking that the index exists and allows the read.
     fn of(table: &'a Table, index: Option<&str>, consistent: bool) -> Result<Self, ApiError> {
         if index.is_some_and(|name| table.index(name).is_none()) {
             // The error of Query would name the index.
@@ -172,6 +173,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Scans one page of the whole table or index, from the key in `token` if there is one.
     async fn scan(
         &self,
         texts: ExpressionTexts,
@@ -237,6 +239,7 @@ impl Reader<'_> {
         Ok(selected)
     }
 
+    /// Appends the items and capacity of `page` to `selected`. The next token resumes read number `read` after the page's last key.
     fn add(&self, selected: &mut Selected, page: &Page, read: u32) {
         if !page.items_json.is_empty() {
             if !selected.items_json.is_empty() {
@@ -250,6 +253,7 @@ impl Reader<'_> {
             page.last_key.as_ref().map(|key| NextToken { read, key: Some(key.clone()) });
     }
 
+    /// Parses the filter and projection in `texts` into the query for one page.
     fn page_query(
         &self,
         texts: ExpressionTexts,
@@ -283,6 +287,7 @@ impl Reader<'_> {
 }
 
 impl Range {
+    /// Resolves `read` to the hash of its partition key and the key range that meets all its sort conditions.
     fn of(read: KeyRead, source: &Source<'_>) -> Self {
         let (hash, prefix) = source.prefix(&read.partition_key);
         let names_sort_key = || {
@@ -299,6 +304,7 @@ impl Range {
         Self { partition_key: read.partition_key, hash, range, is_item, texts: read.texts }
     }
 
+    /// Narrows the range to the keys that follow `start` in the direction of the read.
     fn begin_after(
         &mut self,
         start: &Item,

@@ -23,6 +23,7 @@ struct Refused {
 }
 
 impl Api {
+    /// Authenticates, executes and audits the Application Auto Scaling operation `name`.
     pub(super) async fn answer_auto_scaling(
         &self,
         name: &str,
@@ -64,6 +65,7 @@ impl Api {
         self.front.json(status, answer, Some(request_id.header_value()))
     }
 
+    /// Executes `operation` for `caller`. It sets `resources` to what was checked, for the audit log.
     async fn run_as(
         &self,
         caller: Authenticated<'_>,
@@ -86,6 +88,7 @@ impl Api {
     }
 }
 
+/// Parses, authorizes and executes an Application Auto Scaling call. A call that concerns a table also needs the right to `UpdateTable`.
 async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Value, Refused> {
     let account = Account { region: gate.region(), id: gate.account_id() };
     let Call { request, resource, table, added_tags, removed_tags } =

@@ -34,6 +34,7 @@ struct QueryError {
 }
 
 impl Api {
+    /// Answers the IAM or STS call in `form`, in XML.
     pub(super) async fn answer_iam(&self, parts: &Parts, form: &[u8]) -> Response<Full<Bytes>> {
         let request_id = self.front.request_id();
         let outcome = match Call::parse(form) {
@@ -48,6 +49,7 @@ impl Api {
         }
     }
 
+    /// Authenticates, executes and audits `call`, and returns the XML of its answer.
     async fn audited_call(
         &self,
         call: Call,
@@ -94,12 +96,14 @@ impl Api {
     }
 }
 
+/// Returns the web identity of an unsigned call for the audit log, or `None` if auditing is off.
 fn audited_web_identity(guard: &Guard, call: &Call) -> Option<WebIdentity> {
     let database = guard.database.get().filter(|_| guard.audit.is_on() && call.is_unsigned())?;
     call.web_identity(&database.identities.current().ok()?.directory, guard.now())
 }
 
 impl Execution {
+    /// Executes the call. A change goes through the catalog. A read runs on a blocking thread, after the node has caught up.
     async fn run(mut self) -> Result<Answer, QueryError> {
         let guard = Arc::clone(&self.guard);
         let identities = &guard.database()?.identities;

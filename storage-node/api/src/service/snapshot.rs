@@ -31,6 +31,7 @@ pub(super) struct Encoded {
 }
 
 impl Api {
+    /// Answers a cache's poll with the sealed snapshot, or with an error in DynamoDB's format.
     pub(super) async fn answer_poll(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
         match self.poll(parts, body).await {
             Ok(sealed) => self.front.text(StatusCode::OK, sealed),
@@ -42,6 +43,8 @@ impl Api {
         }
     }
 
+    /// Returns the sealed snapshot for an administrator's poll.
+    /// If the cache has it already, the node waits up to `POLL_WAIT` for a change. Without a change it seals an empty answer.
     async fn poll(&self, parts: &Parts, body: Incoming) -> Result<Vec<u8>, ApiError> {
         let malformed = || ApiError::without_message(ErrorCode::SerializationException);
         let body = read_body(body, POLL_BYTES_MAX, Instant::now() + STEP_TIMEOUT)
@@ -92,6 +95,8 @@ impl Api {
         Err(error)
     }
 
+    /// Returns the snapshot of the identities in `own` and the tables in `regional`.
+    /// The node reuses the last encoding until the Region or a catalog version differs.
     fn encoded(&self, own: &Database, regional: &Database) -> Result<Encoded, ApiError> {
         let mut held = self.snapshot.lock();
         let state = regional.cluster.catalog().current();

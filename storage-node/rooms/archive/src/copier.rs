@@ -69,6 +69,7 @@ impl From<CodecError> for Stop {
 }
 
 impl Stop {
+    /// Logs that an item cannot be read, and returns the failure that ends the copy.
     fn unreadable(problem: &dyn std::error::Error) -> Self {
         tracing::error!(%problem, "an item cannot be copied");
         Self::Failed(format!("an item cannot be read: {problem}"))
@@ -161,6 +162,7 @@ impl<'a> Copier<'a> {
         }
     }
 
+    /// Copies the partition. A copy that holds its items stops with `Stop::Lost` if the disk gets crowded.
     async fn copy(&mut self) -> Result<CopyAnswer, Stop> {
         if !self.holds {
             return self.copy_items(None).await;
@@ -198,6 +200,7 @@ impl<'a> Copier<'a> {
         ItemScan::Live { engine: Arc::clone(&self.archive.cluster.engine), lower, upper }
     }
 
+    /// Waits for its turn among the node's copies, and then uploads the items file by file. Without `held`, it reads the live items.
     async fn copy_items(&mut self, held: Option<ItemScan>) -> Result<CopyAnswer, Stop> {
         let permit = self.archive.copies.made.acquire().await;
         let _permit = permit.map_err(|_| Stop::Abandoned)?;
@@ -255,6 +258,7 @@ impl<'a> Copier<'a> {
         (lower.map(Bytes::from), upper.map(Bytes::from))
     }
 
+    /// Returns the group's leader if this node still leads in the copy's term, or else `Stop::Abandoned`.
     fn leader(&self) -> Result<Leader, Stop> {
         let local = self.archive.cluster.local_group(self.partition.group_id);
         let leader = local.and_then(|local| local.lead_in(self.copying.term));

@@ -87,6 +87,8 @@ impl Archive {
         }
     }
 
+    /// Asks the groups of the table's partitions to archive through `through`, and returns the timestamp that all have reached.
+    /// A gap in the table's current span limits the result to the timestamp before the gap.
     async fn partitions_archived_through(
         &self,
         table: &Table,
@@ -147,6 +149,7 @@ impl Archive {
         }
     }
 
+    /// Whether `timestamp` is more than `APART_MAX` ahead of this node's clock.
     fn is_far_ahead(&self, timestamp: Hlc) -> bool {
         Duration::from_millis(timestamp.millis().saturating_sub(self.cluster.now_millis()))
             > APART_MAX

@@ -176,6 +176,8 @@ fn read(
     }
 }
 
+/// Encodes the batches from `items` into one file, until the channel closes.
+/// The thread lowers its priority and pauses after each batch, to leave the processor to requests.
 fn write(
     table: &str,
     items: &Receiver<Vec<StoredItem>>,

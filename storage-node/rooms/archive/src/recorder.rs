@@ -139,6 +139,7 @@ impl<'a> Recorder<'a> {
         &self.leader.local.archive
     }
 
+    /// Does one step of archiving, and then pauses. A request for a later timestamp ends the pause, unless the recorder is backing off.
     async fn go_on_and_rest(&mut self) -> Result<(), Refusal> {
         let pause = self.go_on().await?;
         // All groups begin at multiples of the pause, so that they share a marker.
@@ -232,6 +233,8 @@ impl<'a> Recorder<'a> {
             || self.publish_again_at.is_some_and(|at| at <= Instant::now())
     }
 
+    /// Returns the permit to write `work` into the store. The inner error is the store's.
+    /// Until it has published once, the recorder first rules out that the store has a later state of the group.
     async fn permit(&self, work: &Work<'_>) -> Result<Result<Permit, StoreError>, Refusal> {
         if !self.has_published
             && let Err(problem) = self.rule_out_later_state(work).await?

@@ -366,6 +366,7 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
+    /// Writes `removals` to the group's log as one entry.
     async fn log(&self, removals: Removals) -> Result<(), Refusal> {
         let (writes, held) = self.hold(removals).await?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
@@ -472,6 +473,7 @@ impl<'a> Work<'a> {
         self.archived_places().map(|place| place.partition.partition_id).collect()
     }
 
+    /// Returns the timestamp through which the group is archived, and the gaps of its partitions.
     pub(super) fn progress(&self) -> GroupProgress {
         let gaps = self.archived_places().filter_map(|place| {
             let row = place.in_span()?;

@@ -158,6 +158,8 @@ impl Backups {
         }
     }
 
+    /// Copies the table into the store of `history` and finishes the backup.
+    /// If an earlier attempt has written the manifest, it finishes from that and copies nothing.
     async fn try_backup(
         &self,
         row: &BackupRow,

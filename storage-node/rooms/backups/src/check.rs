@@ -286,6 +286,7 @@ fn is_lost<T>(loaded: Result<T, FileError>) -> Result<bool, FileError> {
     }
 }
 
+/// Whether `subject` is an available backup, or a span that the catalog still has.
 pub(super) fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
     match subject {
         SubjectRow::Backup(id) => {
@@ -295,6 +296,7 @@ pub(super) fn is_available(state: &CatalogState, subject: SubjectRow) -> bool {
     }
 }
 
+/// Whether both defects have the same reason, broken copies and `until`.
 fn is_same_defect(defect: &DefectRow, other: &DefectRow) -> bool {
     (&defect.reason, &defect.broken_copies, defect.until)
         == (&other.reason, &other.broken_copies, other.until)

@@ -107,6 +107,7 @@ impl Backups {
         Ok(Done::default())
     }
 
+    /// Returns the item count, size and checksum of a partition. It counts page by page, and each page renews the retry budget.
     async fn count_partition(
         &self,
         table: &Table,
@@ -199,6 +200,7 @@ fn comparison(job: &JobRow) -> Option<ComparisonRow> {
     }
 }
 
+/// Describes a restore job. With `compare`, a finished job counts as running until its comparison is done.
 fn restored_response(table_name: &str, job: &JobRow, compare: bool) -> RestoredResponse {
     let contents = |contents: ContentsRow| TableContents {
         items: contents.items,

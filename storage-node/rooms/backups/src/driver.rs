@@ -235,6 +235,7 @@ impl Driver {
             .map_or_else(|| Instant::now() + LOOK_EVERY, |at| at.max(Instant::now() + SHORTEST))
     }
 
+    /// Returns how many running works are like `work`.
     fn running_like(&self, work: Work) -> usize {
         let running = self
             .works
@@ -243,6 +244,7 @@ impl Driver {
         running.count()
     }
 
+    /// Spawns `work` as a task that the driver can cancel, and records it as running.
     fn start(&mut self, backups: &Arc<Backups>, work: Work) {
         if work == Work::ListTables {
             self.memory.invalidate_table_list();
@@ -260,6 +262,8 @@ impl Driver {
         self.works.insert(work, Doing::Running(stop));
     }
 
+    /// Records the end of `work`, which then rests for the time in `done`. A work without a result is forgotten and may start again at
+    /// once.
     fn ended(&mut self, work: Work, done: Option<Done>) {
         let Some(Done { rest, listed }) = done else {
             self.works.remove(&work);
@@ -285,6 +289,7 @@ impl Backups {
         assert!(self.transfers.set(jobs).is_ok(), "a node has one room of transfers");
     }
 
+    /// Does `work`, after a barrier has confirmed that this node still leads the meta group.
     async fn do_backup_work(self: Arc<Self>, work: Work) -> Done {
         // A deposed or newly elected leader may have planned from a stale catalog.
         let deadline = Instant::now() + REQUEST_TIMEOUT;

@@ -139,6 +139,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
+    /// Returns the hash of the table's settings. The hash is cached until the table or the master key changes.
     fn settings_of(&mut self, table: &Arc<Table>, state: &CatalogState) -> u64 {
         let id = table.row.table_id;
         if self.master_key != state.master_key_id() {
@@ -160,6 +161,7 @@ impl Memory {
         (self.listed, self.listed_version) = (None, 0);
     }
 
+    /// Whether the table list that was last written matches `state`. A match is cached for the catalog version.
     fn are_listed(&mut self, state: &CatalogState) -> bool {
         let are_listed = self.listed_version == state.version
             || self.listed.as_ref().is_some_and(|listed| *listed == TablesManifest::of(state));
@@ -255,6 +257,7 @@ pub(super) fn due(
     works
 }
 
+/// Returns the work that is due for the table's archive: switching it, writing the settings, or copying the table.
 fn of_table(
     table: &Arc<Table>,
     state: &CatalogState,
@@ -341,6 +344,7 @@ pub(super) fn needs_archive(state: &CatalogState, table: &Table) -> bool {
     needs_archive_if(state, table, is_recorded_for_backup(state, table.row.table_id))
 }
 
+/// Whether `table` needs an archive, for a backup or for point-in-time recovery. A table that is being created or loaded needs none.
 fn needs_archive_if(state: &CatalogState, table: &Table, is_recorded_for_backup: bool) -> bool {
     let row = &table.row;
     let is_new = row.status == TableStatusRow::Creating || row.extras.loading.is_some();
@@ -355,6 +359,7 @@ pub(super) fn is_recorded_for_backup(state: &CatalogState, table_id: TableId) ->
     recorded_for_backups(state).any(|id| id == table_id)
 }
 
+/// Returns the tables whose changes are recorded for an unfinished backup.
 fn recorded_for_backups(state: &CatalogState) -> impl Iterator<Item = TableId> {
     let recording = state
         .backups
@@ -401,6 +406,7 @@ pub(super) fn copies_since(span: &SpanRow, since_millis: u64) -> impl Iterator<I
     span.copies.iter().filter(move |copy| Hlc(copy.ended).millis() >= since_millis)
 }
 
+/// Whether a check has found the newest copy of `span` broken. Unverified files do not count as broken.
 fn has_broken_newest_copy(state: &CatalogState, table_id: TableId, span: &SpanRow) -> bool {
     let files = state.files_of(SubjectRow::Span { table_id, began_millis: span.began_millis });
     files != Files::Unverified && span.copies.last().is_some_and(|copy| files.breaks(copy))

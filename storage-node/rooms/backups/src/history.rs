@@ -169,6 +169,7 @@ impl Backups {
         Marker { sequence: row.markers.sequence() + 1, nonce: self.cluster.random.next_u64() }
     }
 
+    /// Returns the catalog's row for the backup store, or a transient error until the catalog has one.
     fn store_row(&self) -> Result<Arc<StoreRow>, JobError> {
         let row = self.cluster.catalog.current().store.clone();
         row.ok_or_else(|| JobError::Transient("the catalog is being initialized".to_owned()))

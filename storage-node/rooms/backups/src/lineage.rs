@@ -138,6 +138,7 @@ impl Lineage {
     }
 }
 
+/// Returns the ids of the partitions that have a folder of changes in `span`.
 async fn partitions_with_changes(
     store: &BackupStore,
     span: &str,
@@ -164,6 +165,7 @@ pub(super) async fn last_marks(
     Ok(marks)
 }
 
+/// Returns the furthest mark that any of `groups` has for `partition`.
 fn mark_of(groups: &[GroupManifest], partition: u64) -> Option<PartitionMark> {
     let marks = groups.iter().flat_map(|group| &group.partitions);
     marks.filter(|mark| mark.partition == partition).max_by_key(|mark| mark.through).copied()

@@ -251,6 +251,7 @@ impl Backups {
         Ok(())
     }
 
+    /// Sends `message` to its partition, and retries transient errors within `retry_budget`.
     async fn ask_to_load(
         &self,
         message: &LoadMessage,
@@ -264,6 +265,7 @@ impl Backups {
         }
     }
 
+    /// Sends `message` once. A stale route is a permanent error, and all other errors are transient.
     async fn try_to_load(&self, message: &LoadMessage) -> Result<LoadAnswer, JobError> {
         let answer = self.cluster.route(message, Instant::now() + REQUEST_TIMEOUT).await;
         answer.map_err(|error| match error {

@@ -99,6 +99,8 @@ async fn read_files(
     Ok(())
 }
 
+/// Merges the change files and then the item files from `files`, and passes each resulting row to `rows`. It blocks the thread.
+/// It fails if the channel closes before `Read::End`, so that a partial read cannot pass for a complete one.
 fn merge_files<R: Rows>(
     mut merge: Merge,
     mut files: mpsc::Receiver<Read>,
@@ -123,6 +125,7 @@ fn merge_files<R: Rows>(
     rows.end().map_err(JobError::from)
 }
 
+/// Passes the rows that `merged` has ready to `rows`.
 fn take_rows(merged: &mut Merged, rows: &mut impl Rows) -> Result<(), JobError> {
     while let Some(row) = merged.next_row()? {
         rows.take(row)?;

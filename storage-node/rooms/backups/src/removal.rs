@@ -172,6 +172,7 @@ impl Backups {
         Ok(())
     }
 
+    /// Applies `change` to the table's span that began at `began_millis`, if the catalog still has it.
     async fn change_span(
         &self,
         table_id: TableId,
@@ -185,6 +186,7 @@ impl Backups {
     }
 }
 
+/// Marks `span` as removed and ended, and forgets its copies. A repeated call keeps the first time of removal.
 fn mark_removed(span: &mut SpanRow, now_millis: u64) {
     span.removed_millis.get_or_insert(now_millis);
     (span.ended, span.copying_millis) = (span.ended.or(Some(0)), None);

@@ -160,6 +160,7 @@ impl Backups {
         Ok(RestoreTableResponse { table_description })
     }
 
+    /// Orders a restore into a new table, whose settings are those of `source` with `overrides` applied.
     async fn order_restore(
         &self,
         restore: RestoreRow,

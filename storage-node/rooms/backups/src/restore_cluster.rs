@@ -98,6 +98,8 @@ impl Backups {
         }
     }
 
+    /// Restores the identities and tables of the cluster at the request's location.
+    /// A closed history needs an explicit restore time, because its last writer may have been a copy of the cluster.
     async fn restore_all(
         &self,
         request: &RestoreClusterRequest,
@@ -170,6 +172,8 @@ impl Backups {
             .collect()
     }
 
+    /// Orders the restore of one table from `choice`, unless the table is already restored from that source.
+    /// A failure goes into the returned report, so that it does not stop the other tables.
     async fn restore_one_of_all(
         &self,
         store: &BackupStore,
@@ -237,6 +241,7 @@ impl Backups {
         table_report
     }
 
+    /// Finds the folder of the cluster to restore at `location`, and guards its history.
     async fn cluster_at(&self, location: &str) -> Result<BackupStore, JobError> {
         let own_id = uuid_text(self.cluster.identity.founding.cluster_id);
         self.guard_history(find_cluster(self.store_at(location)?, &own_id).await?).await

@@ -162,6 +162,7 @@ impl Backups {
         Ok(Done::default())
     }
 
+    /// Records the state of a backup's mirror in the catalog, unless the backup is no longer available.
     async fn note_mirror(&self, id: BackupIdRow, mirror: MirrorRow) -> Result<(), JobError> {
         self.change_for_backups(|state, _| {
             let held = state.backups.get(&id).filter(|row| row.state == BackupStateRow::Available);
@@ -239,6 +240,7 @@ impl Backups {
         stores.map(|store| store.refusing_plain_files(began_encrypted(state, subject))).collect()
     }
 
+    /// Makes one attempt to copy a backup into `second`. The error says which store failed.
     async fn try_to_mirror(
         &self,
         id: BackupIdRow,

@@ -123,6 +123,7 @@ impl Source {
         Self::of_span(cluster, &span, copy.ok_or_else(missing)?, cut).await.map(Some)
     }
 
+    /// Returns the files that restore a table to `cut`: the items of `copy`, and the changes after it. Paths are relative to the span.
     async fn of_span(
         cluster: &BackupStore,
         span: &Span,
@@ -273,6 +274,7 @@ async fn reach(
     }
 }
 
+/// Returns the finished copies in `span`. It skips a copy with a damaged manifest, and adds the error to `damaged`.
 async fn copies(
     cluster: &BackupStore,
     span: &str,

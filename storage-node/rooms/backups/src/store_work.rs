@@ -24,6 +24,7 @@ pub(crate) struct Inbox<T> {
 }
 
 impl<T: Default> Inbox<T> {
+    /// Applies `change` to the waiting work, and wakes the task that takes it.
     pub(crate) fn add(&self, change: impl FnOnce(&mut T)) {
         change(&mut self.waiting.lock());
         self.wake.notify_one();

@@ -183,6 +183,7 @@ fn warnings(
     found
 }
 
+/// Returns the sentence that explains a new history, or `None` if the cause needs no warning.
 fn cause_of(cause: HistoryCauseRow) -> Option<&'static str> {
     match cause {
         HistoryCauseRow::First | HistoryCauseRow::NewIdentity => None,

@@ -180,6 +180,7 @@ impl Backups {
         }
     }
 
+    /// Returns the table's recovery windows as the catalog knows them. A table without an archive has none.
     fn windows_of(&self, state: &CatalogState, table: &Table, days: u32, since: u64) -> Vec<Known> {
         let archive = state.archives.get(&table.row.table_id);
         let files_of = |span: &SpanRow| {

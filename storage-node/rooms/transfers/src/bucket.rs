@@ -114,6 +114,8 @@ pub(super) fn encryption(
     })
 }
 
+/// Checks that a transfer may use `folder` of `bucket`. `own` is the URL of the cluster's backup store.
+/// It refuses encryption without S3, a path with an invalid segment, and a path into the backups of a cluster.
 fn check(own: &str, bucket: &str, folder: &str, is_encrypted: bool) -> Result<(), String> {
     if is_encrypted && !own.starts_with("s3://") {
         return Err(format!("S3SseAlgorithm needs an S3 backup store, and this cluster has {own}"));

@@ -97,6 +97,7 @@ impl Transfers {
         Ok(Done::default())
     }
 
+    /// Puts the records of the input files into the table, and resumes after the files that `row` records as done.
     async fn bulk_put(
         &self,
         row: &TransferRow,
@@ -147,6 +148,7 @@ impl Transfers {
         }
     }
 
+    /// Puts a batch of records, or ends a file, and updates the counts and the report. It fails if the bulk put was cancelled.
     async fn do_step(&self, work: &mut BulkPut, step: Found) -> Result<(), TransferFailure> {
         if self.is_cancelling(work.id) {
             let text = "The bulk operation was cancelled. What it has written stays in the table.";
@@ -217,6 +219,7 @@ impl Transfers {
         Ok(())
     }
 
+    /// Saves the progress of `work` in the catalog, together with the final state if `end` has one.
     async fn note_bulk_put(
         &self,
         work: &BulkPut,
@@ -235,6 +238,7 @@ impl Transfers {
         .await
     }
 
+    /// Whether the bulk put has to stop: its row is gone, or is no longer `Running`.
     fn is_cancelling(&self, id: BackupIdRow) -> bool {
         let state = self.cluster.catalog.current();
         let row = state.transfers.get(&id);

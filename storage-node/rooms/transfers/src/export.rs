@@ -95,6 +95,7 @@ impl Transfers {
         Ok(Done::default())
     }
 
+    /// Runs an export and returns its counts. After a failure it clears what the export has written.
     async fn export(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
         let request = ExportTableToPointInTimeRequest::parse(row.request.as_bytes())?;
         let encryption = encryption(request.s3_sse_algorithm, request.s3_sse_kms_key_id.as_ref());
@@ -115,6 +116,7 @@ impl Transfers {
         written
     }
 
+    /// Writes the export's files into the bucket, `PARTITIONS_AT_ONCE` partitions at a time, and returns the counts.
     async fn write_export(
         &self,
         row: &TransferRow,
@@ -176,6 +178,7 @@ impl Transfers {
         }
     }
 
+    /// Merges a partition's files into data files, and uploads them meanwhile. It returns the counts and the manifest's lines.
     async fn merge_partition(
         &self,
         export: &Export<'_>,

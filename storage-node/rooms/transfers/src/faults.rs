@@ -62,6 +62,7 @@ impl FaultList {
         }
     }
 
+    /// Counts a refused row, and logs it as a line of JSON. Only the first `ROWS_MAX` rows get a line.
     pub(super) fn push(&mut self, place: RowPlace<'_>, reason: &str) {
         self.rows += 1;
         if self.rows > ROWS_MAX {

@@ -97,6 +97,7 @@ impl Transfers {
         Ok(Done::default())
     }
 
+    /// Loads the source files into the new table, and returns the counts. It resumes after the files that `row` records as done.
     async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
         let request = ImportTableRequest::parse(row.request.as_bytes())?;
         let table = self.cluster.catalog.table(&row.table_name);

@@ -75,6 +75,7 @@ pub fn plan_transfer(
     }
 }
 
+/// Returns the catalog change that begins an export. A repeated request changes nothing, and gets the existing export.
 fn plan_export(
     planner: Planner<'_>,
     request: String,
@@ -147,6 +148,7 @@ fn plan_import(
     Ok(Change::of_rows(writes, answer(&row)?))
 }
 
+/// Returns the catalog change that begins a bulk put. A repeated request changes nothing, and gets the existing bulk put.
 fn plan_bulk_put(
     planner: Planner<'_>,
     request: String,
@@ -196,6 +198,7 @@ fn check_transfer(
     Err(ApiError::new(ErrorCode::LimitExceededException, message))
 }
 
+/// Returns the row of a running transfer, with an id that no other transfer in `state` has.
 fn new_transfer(
     planner: Planner<'_>,
     given: Given,

@@ -171,6 +171,7 @@ impl Transfers {
             .unwrap_or_else(|| Err(ApiError::not_found()))
     }
 
+    /// Applies `describe` to the transfer of `kind` with this ARN, or returns `None` if the catalog has no such transfer.
     fn describe_transfer<T>(
         &self,
         kind: TransferKind,

@@ -123,6 +123,7 @@ pub fn plan_delete_backup(
     Ok(Change::of_rows(vec![write], answer.to_json()))
 }
 
+/// Returns the row of a backup that is yet to be made, with the table's current settings and size.
 pub(crate) fn new_backup(
     sizes: &Sizes,
     id: BackupIdRow,

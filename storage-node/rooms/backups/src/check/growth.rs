@@ -46,6 +46,8 @@ impl Backups {
         growth.next_at
     }
 
+    /// Measures the changes since the newest copy, for each table whose archive has advanced since the last call.
+    /// The results go to `store_work.grown`. A table that cannot be measured is skipped.
     async fn measure_written_tables(&self, growth: &mut Growth) -> Result<(), JobError> {
         let state = self.cluster.catalog.current();
         let reach = state.store.as_ref().map_or(0, |row| row.reach);
@@ -73,6 +75,7 @@ impl Backups {
     }
 }
 
+/// Returns the bytes of changes that `span` has archived since its newest copy, or 0 if it has no copy.
 async fn size_after_newest_copy(
     store: &BackupStore,
     table_id: TableId,

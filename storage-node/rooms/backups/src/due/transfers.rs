@@ -23,6 +23,7 @@ const LISTED_MILLIS: u64 = 90 * 24 * 60 * 60 * 1_000;
 /// Above this many transfers, the oldest finished ones expire early, because every node holds all rows in memory.
 const LISTED_MAX: usize = 10_000;
 
+/// Returns the work that is due for transfers: running the unfinished ones, and forgetting ended ones that are too old or too many.
 pub(crate) fn due_transfers(state: &CatalogState, now_millis: u64) -> impl Iterator<Item = Work> {
     let superfluous = state.transfers.len().saturating_sub(LISTED_MAX);
     state.transfers.values().enumerate().filter_map(move |(index, row)| match row.state {

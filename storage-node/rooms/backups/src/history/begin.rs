@@ -18,6 +18,8 @@ use crate::retry::JobError;
 use crate::store_work::Demand;
 
 impl Backups {
+    /// Records that another cluster writes into this history, and begins a new history.
+    /// Below `FormatLevel::HISTORIES` it cannot begin one, and returns a transient error.
     pub(super) async fn leave_to_other_writer(&self, row: &Arc<StoreRow>) -> Result<(), JobError> {
         let fault = Some(StoreFaultRow::OtherWriter);
         let is_news = row.fault != fault;

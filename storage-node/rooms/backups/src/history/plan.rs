@@ -83,6 +83,8 @@ pub(super) fn begin(state: &CatalogState, held: &StoreRow, new: &NewHistory) -> 
     Change::of_rows(writes, Vec::new())
 }
 
+/// Returns the store row that begins the history `new`. It drops older histories that nothing uses, except the first and the last.
+/// The new history begins after every known span and backup, even if the clock is behind.
 fn next_row(state: &CatalogState, held: &StoreRow, new: &NewHistory) -> StoreRow {
     let number = held.history.number + 1;
     let spans = state.archives.values().flat_map(|archive| &archive.spans);

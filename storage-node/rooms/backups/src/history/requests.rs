@@ -69,6 +69,7 @@ impl Backups {
         self.ask_as_administrator(request, deadline).await
     }
 
+    /// Submits an administrator's request about the store, and waits until this node's catalog shows its effect.
     async fn ask_as_administrator(
         &self,
         request: StoreRequest,
@@ -172,6 +173,7 @@ impl Backups {
         }
     }
 
+    /// Marks the last backups of the deleted tables named `table` as removed, with the abandonment as their failure.
     async fn abandon_as_leader(&self, table: &str, deadline: Instant) -> Result<(), Refusal> {
         let failure = Some("an administrator has abandoned it".to_owned());
         let removed = BackupStateRow::Removed { since_millis: self.cluster.now_millis(), failure };

@@ -102,6 +102,7 @@ pub fn plan_restore(
     Ok(Change::of_rows(writes, answer))
 }
 
+/// Whether the restore may find its files outside the cluster's own store: in a complete mirror, or at a given location.
 fn may_read_elsewhere(state: &CatalogState, restore: &RestoreRow) -> bool {
     match &restore.source {
         SourceRow::Backup(id) => {
@@ -218,6 +219,7 @@ pub(crate) fn failed_restore(
     Change::of_rows(writes, Vec::new())
 }
 
+/// Returns the restore of `job` and its target table, as long as that job is loading the table.
 fn restored_table(state: &CatalogState, job: LoadId) -> Option<(&RestoreRow, &Table)> {
     let restore = state.jobs.get(&job)?.restore()?;
     let table = state.tables.get(restore.table_name.as_str())?;

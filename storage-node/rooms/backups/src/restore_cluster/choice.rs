@@ -44,6 +44,7 @@ pub enum Choice<'a> {
 }
 
 impl Found {
+    /// Takes the table's name and creation time from `record`.
     pub(super) fn identify(&mut self, record: &TableRecord) {
         stator_model::table::table_name_of(&record.table_arn).clone_into(&mut self.name);
         self.created_millis = record.created_millis;

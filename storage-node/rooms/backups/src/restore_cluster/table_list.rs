@@ -45,6 +45,7 @@ impl Manifest for TablesManifest {
 }
 
 impl TablesManifest {
+    /// Lists the tables in `state`, except those that are being deleted or loaded.
     pub(crate) fn of(state: &CatalogState) -> Self {
         let living = state.tables.values().filter(|table| {
             table.row.status != TableStatusRow::Deleting && table.row.extras.loading.is_none()

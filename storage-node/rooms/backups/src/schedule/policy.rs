@@ -52,6 +52,7 @@ pub(super) fn is_due(attempts: &[Attempt<'_>], name: &str, now_millis: u64) -> b
     })
 }
 
+/// Returns why the first finished attempt in `attempts` failed, or `None` if it did not fail.
 pub(super) fn last_failure<'a>(attempts: &[Attempt<'a>]) -> Option<&'a str> {
     match attempts.iter().find(|attempt| attempt.outcome != Outcome::Running)?.outcome {
         Outcome::Failed(reason) => Some(reason),

@@ -36,6 +36,7 @@ impl FromStr for Timetable {
 }
 
 impl Timetable {
+    /// Returns the timetable's latest run up to `now_millis`, with the name of its backups.
     pub(super) fn latest_run(&self, now_millis: u64) -> Option<Run> {
         let now = Timestamp::from_second(i64::try_from(now_millis / 1_000).ok()?).ok()?;
         let time = self.0.latest(now)?;
@@ -46,6 +47,7 @@ impl Timetable {
     }
 }
 
+/// Whether `backup_name` has the form that the schedule gives its backups.
 pub(super) fn is_scheduled(backup_name: &str) -> bool {
     let time = backup_name.strip_prefix(NAME_PREFIX);
     time.is_some_and(|time| time.len() == NAME_DIGITS && time.bytes().all(|b| b.is_ascii_digit()))

@@ -44,6 +44,7 @@ pub(super) enum Put {
     },
 }
 
+/// Adds a write's cost to the bytes of the table and its indexes, at 1,024 bytes for each write unit.
 pub(super) fn add_written_bytes(written: &mut WrittenBytesRow, outcome: &WriteOutcome) {
     #[expect(
         clippy::cast_possible_truncation,
@@ -98,6 +99,8 @@ impl Transfers {
         Ok(puts)
     }
 
+    /// Puts one item at the bulk put's rate, and retries transient errors.
+    /// An invalid item or a failed condition is an outcome. An `Err` ends the whole bulk put.
     async fn put_record(
         &self,
         work: &BulkPut,
@@ -148,6 +151,7 @@ fn refused(error: ApiError, item: Item) -> Put {
     Put::Refused { reason, item: Some(item), text: Vec::new() }
 }
 
+/// Validates `item` and `condition`, and returns the write. A failed condition returns the old item, for the report.
 fn item_write(
     table: &Arc<Table>,
     item: &Item,

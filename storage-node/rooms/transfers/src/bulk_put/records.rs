@@ -52,6 +52,7 @@ pub(super) struct Reader {
 struct Stopped;
 
 impl Reader {
+    /// Parses each file from `pieces`, and sends its records and then its end. It blocks the thread until either channel closes.
     pub(super) fn run(self, mut pieces: mpsc::Receiver<Piece>) {
         while let Some(piece) = blocking::recv(&mut pieces) {
             let Piece::File(file) = piece else { continue };

@@ -65,6 +65,7 @@ impl ExportedRows {
         }
     }
 
+    /// Finishes the current data file, hands it to the upload, and begins the next. It blocks while the upload's queue is full.
     fn finish_file(&mut self) -> Result<(), Failure> {
         let next = DataFileWriter::new(Vec::new(), self.format);
         let written = std::mem::replace(&mut self.writer, next).finish();
@@ -74,6 +75,7 @@ impl ExportedRows {
         sent.map_err(|_| Failure("the upload to the bucket has stopped".to_owned()))
     }
 
+    /// Writes `row` as an item, or as a change in an incremental export. It returns `false` if the export omits the row.
     fn write(&mut self, row: &Row) -> std::io::Result<bool> {
         let Selection { keys, filter, is_incremental, view } = &self.selection;
         let projected = |item: &Item| filter.as_ref().and_then(|filter| filter.project(item));

@@ -117,11 +117,13 @@ impl Parser {
         Ok(None)
     }
 
+    /// Counts the row at `place` as failed, and logs `reason` for it.
     fn refuse(&mut self, place: RowPlace<'_>, reason: &str) {
         self.parsed.counts.failed += 1;
         self.parsed.faults.push(place, reason);
     }
 
+    /// Adds what was parsed since the last call to the shared counts in `seen`.
     fn note(&mut self) {
         let (now, before) = (self.parsed.counts, self.noted);
         *self.seen.lock() += TransferCountsRow {
