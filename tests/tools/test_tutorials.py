@@ -87,6 +87,12 @@ def test_a_first_table_on_a_laptop(tmp_path: pathlib.Path, network: str) -> None
     manual.follow(manual.without(steps, "Build"), tmp_path, with_commands(tmp_path / "bin", scripts))
 
 
+def test_three_nodes_on_one_machine_survive_a_kill(tmp_path: pathlib.Path, network: str) -> None:
+    steps = manual.steps("tutorials/one-machine.md", {"127.0.0.1": f"{network}.1"})
+    scripts = {"storage-node": program("STATOR_STORAGE_NODE")}
+    manual.follow(steps, tmp_path, with_commands(tmp_path / "bin", scripts), seconds=180)
+
+
 @pytest.mark.long
 def test_three_machines_lose_everything_and_get_it_back(
     tmp_path: pathlib.Path, network: str, store: BaseClient
