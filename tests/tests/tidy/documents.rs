@@ -1,4 +1,4 @@
-//! The rules for documents: links lead somewhere, every page can be found, and the manual is complete and short.
+//! The rules for documents: links lead somewhere, every page can be found, and the manual is complete, in short pages.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::markdown::{anchors, links, prose};
 use crate::{files, root};
 
-/// For the user's part of the manual, counted as by `wc -w`.
-const WORDS_MAX: usize = 30_000;
+/// For each page of the user's part of the manual. A longer page has more than one subject.
+const PAGE_WORDS_MAX: usize = 1_500;
 const USER_PART: [&str; 6] = [
     "README.md",
     "docs/README.md",
@@ -108,15 +108,18 @@ fn every_decision_has_a_status() {
     );
 }
 
+/// Counts the words of a page. The marks of tables, lists and pictures are no words.
+fn words(text: &str) -> usize {
+    text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count()
+}
+
 #[test]
-fn the_users_part_of_the_manual_stays_short() {
+fn each_page_for_users_stays_short() {
     let mut pages = pages_in(&USER_PART);
     pages.retain(|page| !GENERATED.iter().any(|generated| page.ends_with(generated)));
-    let counts: Vec<_> = pages.iter().map(|page| read(page).split_whitespace().count()).collect();
-    let words: usize = counts.iter().sum();
-    let list =
-        counts.iter().zip(&pages).map(|(count, page)| format!("{count} {}\n", page.display()));
-    assert!(words <= WORDS_MAX, "{words} words, above {WORDS_MAX}:\n{}", list.collect::<String>());
+    let mut long: Vec<_> = pages.iter().map(|page| (words(&read(page)), page)).collect();
+    long.retain(|(count, _)| *count > PAGE_WORDS_MAX);
+    assert!(long.is_empty(), "split these by subject, to {PAGE_WORDS_MAX} words each: {long:#?}");
 }
 
 /// Asserts that the page has each of `names` as a whole, not as the beginning of a longer name or path.
@@ -135,6 +138,16 @@ fn every_route_of_the_admin_api_is_on_its_page() {
     let router = read("storage-node/api/src/admin.rs");
     let routes = router.split(".route(").skip(1).map(|call| call.split('"').nth(1).unwrap());
     assert_listed("docs/reference/admin-api.md", &routes.collect::<Vec<_>>());
+}
+
+#[test]
+fn every_action_of_the_admin_api_is_on_the_page_of_permissions() {
+    let source = read("storage-node/api/src/admin/permission.rs");
+    let actions = source.split("=> \"stator-admin:").skip(1);
+    let rows: Vec<_> =
+        actions.map(|rest| format!("| `{}`", rest.split('"').next().unwrap())).collect();
+    let rows: Vec<_> = rows.iter().map(String::as_str).collect();
+    assert_listed("docs/reference/permissions.md", &rows);
 }
 
 #[test]
