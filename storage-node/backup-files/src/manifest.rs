@@ -173,6 +173,9 @@ pub struct TableManifest {
     pub ended_millis: Option<u64>,
     /// The groups that have the table's partitions.
     pub groups: Vec<u32>,
+    /// `groups` accounts only for partitions with a smaller number. Releases before 0.4 did not write this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_partition: Option<u64>,
     /// Once the span has ended, where the files of its partitions end. Release 0.2 did not write this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partitions: Vec<PartitionMark>,
@@ -229,6 +232,9 @@ pub struct SuccessorManifest {
     pub partition: u64,
     /// The id of a partition that takes its keys, or some of them.
     pub successor: u64,
+    /// The successor's group. Releases before 0.4 did not write this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<u32>,
 }
 
 impl Manifest for BackupManifest {

@@ -69,6 +69,8 @@ pub enum CatalogError {
 pub struct CatalogState {
     /// Raised by one with every change. 0 before the cluster was founded.
     pub version: u64,
+    /// The number of the next new partition. Every partition so far has a smaller one.
+    pub next_partition: u64,
     /// `None` before the cluster was founded.
     pub cluster: Option<Arc<ClusterRow>>,
     /// By name.
@@ -200,6 +202,7 @@ impl Catalog {
             }
             _ => whole(&held, &*state, counters.version)?,
         };
+        let next = CatalogState { next_partition: counters.next_partition_id.0, ..next };
         *self.current.write() = Arc::new(next);
         self.versions.send_replace(counters.version);
         Ok(())
@@ -365,6 +368,7 @@ fn whole(
     };
     Ok(CatalogState {
         version,
+        next_partition: held.next_partition,
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         identities: identities(held, state)?,

@@ -127,6 +127,7 @@ impl Backups {
                 // The last millisecond may be incomplete.
                 ended_millis: span.ended.map(|ended| Hlc(ended).millis().saturating_sub(1)),
                 groups: groups.iter().map(|group| group.0).collect(),
+                next_partition: Some(state.next_partition),
                 partitions,
             };
             let path = names::within(&folder, "table.json");

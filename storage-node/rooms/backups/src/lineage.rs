@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use stator_backup_files::manifest::{
-    GroupManifest, PartitionFiles, PartitionMark, SuccessorManifest, load, write,
+    GroupManifest, PartitionFiles, PartitionMark, SuccessorManifest, TableManifest, load, write,
 };
+use stator_backup_files::read::FileError;
 use stator_backup_files::{BackupStore, FileEntry, StoreError, names};
 use stator_catalog::message::Refusal;
 use stator_catalog::rows::{FormerRow, FormerStateRow, ReshapeRow};
@@ -29,7 +30,7 @@ use super::changes::{Wanted, choose, find, for_each_file};
 use super::describe::table_uuid;
 use super::due::settings_hash;
 use super::retry::JobError;
-use super::source::groups;
+use super::source::{groups, unless_damaged};
 
 /// The successors of each partition within one span.
 #[derive(Debug, Default)]
@@ -138,6 +139,27 @@ impl Lineage {
     }
 }
 
+/// Returns the groups of the successors that are newer than the span's `table.json`.
+///
+/// The store may apply an abandoned write of that file after a newer one. Each successor has a file of its own, which no such write can
+/// replace.
+pub(super) async fn groups_since(
+    store: &BackupStore,
+    span: &str,
+    manifest: &TableManifest,
+) -> Result<Vec<u32>, FileError> {
+    let Some(next_partition) = manifest.next_partition else { return Ok(Vec::new()) };
+    let mut groups = Vec::new();
+    for file in store.list(&names::lineage(span)).await? {
+        if matches!(names::parse_lineage(&file.path), Some((_, Some(id))) if id >= next_partition) {
+            // A damaged file must not stop a restore, which needs only its name unless `table.json` is stale too.
+            let loaded = load::<SuccessorManifest>(store, &file.path).await;
+            groups.extend(unless_damaged(loaded, &mut Vec::new())?.and_then(|file| file.group));
+        }
+    }
+    Ok(groups)
+}
+
 /// Returns the ids of the partitions that have a folder of changes in `span`.
 async fn partitions_with_changes(
     store: &BackupStore,
@@ -212,10 +234,10 @@ impl Backups {
         let Some(archive) = archive else { return Ok(()) };
         let span = names::span(&table_uuid(table.row.table_id), archive.span_millis);
         for partition in reshape.sources.iter().map(|source| source.partition_id) {
-            for successor in reshape.successors.iter().map(|successor| successor.partition_id) {
-                let path = names::lineage_successor(&span, partition.0, successor.0);
-                let body =
-                    write(&SuccessorManifest { partition: partition.0, successor: successor.0 });
+            for row in &reshape.successors {
+                let (successor, group) = (row.partition_id.0, Some(row.group_id.0));
+                let path = names::lineage_successor(&span, partition.0, successor);
+                let body = write(&SuccessorManifest { partition: partition.0, successor, group });
                 self.archive
                     .put_in_span(archive.span_millis, &path, body)
                     .await

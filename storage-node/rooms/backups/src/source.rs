@@ -18,7 +18,7 @@ use stator_model::operations::stream_label;
 use stator_replication::GroupId;
 use stator_types::Hlc;
 
-use super::lineage::Lineage;
+use super::lineage::{Lineage, groups_since};
 use super::retry::JobError;
 
 /// The files that hold a table as of a timestamp.
@@ -254,15 +254,18 @@ async fn reach(
     loop {
         // Only timestamps that were read before the manifest count: a partition may have moved to another group since.
         let known = closed.0.lock().clone();
-        let manifest: TableManifest = match load(cluster, &names::within(span, "table.json")).await
-        {
-            Ok(manifest) => manifest,
-            Err(FileError::Store(StoreError::Missing { .. })) => return Ok(None),
-            Err(problem) => return Err(problem),
-        };
+        let mut manifest: TableManifest =
+            match load(cluster, &names::within(span, "table.json")).await {
+                Ok(manifest) => manifest,
+                Err(FileError::Store(StoreError::Missing { .. })) => return Ok(None),
+                Err(problem) => return Err(problem),
+            };
         if let Some(millis) = manifest.ended_millis {
             return Ok(Some((manifest, last_of(millis))));
         }
+        manifest.groups.extend(groups_since(cluster, span, &manifest).await?);
+        manifest.groups.sort_unstable();
+        manifest.groups.dedup();
         let (ids, unknown): (Vec<GroupId>, Vec<GroupId>) =
             manifest.groups.iter().copied().map(GroupId).partition(|id| known.contains_key(id));
         if unknown.is_empty() {

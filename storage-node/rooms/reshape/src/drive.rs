@@ -95,6 +95,10 @@ impl Reshaper {
             *patient_until = Instant::now() + PATIENCE;
             return Ok(Stepped::Waits(PAUSE));
         }
+        // A restore waits for the group of each successor, so that group must be archiving already.
+        if !self.lineage.store_knows_groups(&self.cluster.catalog.current(), table) {
+            return Ok(Stepped::Waits(PAUSE));
+        }
         self.lineage.note_successors(table, &reshape.row).await?;
         let has_begun = self.cluster.change_table(&table.row, |state, newest, _| {
             let may_begin = is_free(state, newest)

@@ -68,6 +68,7 @@ impl Lost {
                 table,
                 ended_millis: None,
                 groups: vec![1],
+                next_partition: None,
                 partitions: Vec::new(),
             };
             self.put(&format!("{span}/table.json"), write(&manifest));

@@ -4,13 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
+use stator_backup_files::manifest::{GroupManifest, load, write};
+use stator_backup_files::names;
+use stator_backups::describe::table_uuid;
+use stator_backups::source::{Source, last_of};
 use stator_catalog::message::ControlOperation;
 use stator_core::options::Upkeep;
 use stator_core::room::ArchiveLineage as _;
 use stator_formats::FormatLevel;
+use stator_reshape::plan::Shape;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate};
+use crate::harness::{GROUPS, TestNodes, simulate};
 
 async fn set_recovery_days(nodes: &TestNodes, days: u32) {
     let recovery = json!({"PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": days});
@@ -75,5 +80,37 @@ fn names_of_tables_that_change_back_are_written_again() {
         sleep(Duration::from_secs(60)).await;
         assert_eq!(store.get("tables.json").await.unwrap(), listed);
         nodes.stop().await;
+    });
+}
+
+/// The old group has archived further than the new one. A restore that trusted the stale file would claim a time whose changes it lacks.
+#[test]
+fn a_stale_table_manifest_hides_no_group_from_a_restore() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
+        let [old, _, new] = GROUPS;
+        for (at, row) in nodes.create_table("orders").await.row.partitions.iter().enumerate() {
+            if row.group_id != old {
+                nodes.reshape("orders", at, Shape::Move(old)).await;
+            }
+        }
+        set_recovery_days(&nodes, 35).await;
+        sleep(Duration::from_secs(30)).await;
+        let (store, table) = (nodes.store.clone(), nodes.table("orders").await);
+        let id = table_uuid(table.row.table_id);
+        let span = names::span(&id, table.row.extras.archive.unwrap().span_millis);
+        let path = names::within(&span, "table.json");
+        let stale = store.get(&path).await.unwrap();
+
+        nodes.reshape("orders", 0, Shape::Move(new)).await;
+        sleep(Duration::from_secs(30)).await;
+        nodes.stop().await;
+
+        store.put(&path, stale).await.unwrap();
+        let closed = load::<GroupManifest>(&store, &names::group(new.0)).await.unwrap().closed;
+        let ahead = GroupManifest { closed: last_of(closed.millis() + 60_000), partitions: vec![] };
+        store.put(&names::group(old.0), write(&ahead)).await.unwrap();
+        let cut = Source::of_archive(&store, &id, None).await.unwrap().cut;
+        assert_eq!(cut, closed);
     });
 }
