@@ -25,6 +25,21 @@ pub struct Jump {
     pub by_millis: u64,
 }
 
+impl Jump {
+    /// Joins this jump with an `earlier` one whose time the steady time has not reached yet.
+    ///
+    /// Timestamps from the earlier jump may still lie in the future, and nothing else may have recorded when that began.
+    fn after(self, earlier: Option<Self>) -> Self {
+        let end = |jump: Self| jump.from_millis.saturating_add(jump.by_millis);
+        match earlier {
+            Some(jump) if (jump.from_millis..end(jump)).contains(&self.from_millis) => {
+                Self { by_millis: end(self).max(end(jump)) - jump.from_millis, ..jump }
+            }
+            _ => self,
+        }
+    }
+}
+
 /// What ends the wait after a jump, if no peer confirms the new time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wait {
@@ -87,7 +102,8 @@ impl ClockJumps {
         let by_millis = wall_millis.saturating_sub(steady_millis);
         if by_millis > if wait.is_some() { STEP_MILLIS_MAX } else { HOUR_MILLIS } {
             if wait.is_none() {
-                jumps.last_jump = Some(Jump { from_millis: steady_millis, by_millis });
+                let jump = Jump { from_millis: steady_millis, by_millis };
+                jumps.last_jump = Some(jump.after(last_jump));
             }
             let wait = wait.filter(|_| by_millis > DAY_MILLIS).unwrap_or(Wait::AnHour);
             jumps.state = State::Ahead { since, by_millis, wait };
@@ -116,7 +132,8 @@ impl ClockJumps {
                 State::Ahead { since: uptime, by_millis, wait }
             }
             State::Steady | State::Behind { .. } => {
-                self.last_jump = Some(Jump { from_millis: steady_millis, by_millis });
+                let jump = Jump { from_millis: steady_millis, by_millis };
+                self.last_jump = Some(jump.after(self.last_jump));
                 let wait = if by_millis > DAY_MILLIS { Wait::ACommand } else { Wait::AnHour };
                 State::Ahead { since: uptime, by_millis, wait }
             }
@@ -191,6 +208,19 @@ mod tests {
         assert_eq!(wait(&mut jumps, 9 * DAY_MILLIS, YEAR.cast_signed()), Some(Wait::ACommand));
         jumps.trust(NOW + 9 * DAY_MILLIS + YEAR, Duration::from_millis(9 * DAY_MILLIS));
         assert_eq!(wait(&mut jumps, 10 * DAY_MILLIS, YEAR.cast_signed()), None);
+    }
+
+    #[test]
+    fn a_jump_joins_the_last_one_until_the_time_has_caught_up_with_that() {
+        let mut jumps = ClockJumps::start(NOW, None);
+        let mut jump_at = |elapsed, by: u64| {
+            wait(&mut jumps, elapsed, by.cast_signed());
+            wait(&mut jumps, elapsed + 8_000, 0);
+            jumps.last_jump.map(|jump| (jump.from_millis - NOW, jump.by_millis))
+        };
+        assert_eq!(jump_at(MINUTE, 10 * MINUTE), Some((MINUTE, 10 * MINUTE)));
+        assert_eq!(jump_at(2 * MINUTE, HOUR_MILLIS), Some((MINUTE, 61 * MINUTE)));
+        assert_eq!(jump_at(62 * MINUTE, YEAR), Some((62 * MINUTE, YEAR)));
     }
 
     #[test]

@@ -128,11 +128,16 @@ pub(super) fn refuse_within(blurs: &[Blur], millis: u64) -> Result<(), ApiError>
     else {
         return Ok(());
     };
-    Err(ApiError::validation(format!(
+    Err(ApiError::validation(explain(blur)))
+}
+
+/// Returns the message that names a blurred period, and the times that can be restored instead.
+pub(super) fn explain(blur: &Blur) -> String {
+    format!(
         "A clock was ahead, so the times from {} to {} UTC cannot be told apart. Choose an earlier time, or the latest restorable time",
         stream_label(blur.from_millis),
         stream_label(blur.until_millis)
-    )))
+    )
 }
 
 /// Returns the period in which writes got timestamps from the future, or will get them.

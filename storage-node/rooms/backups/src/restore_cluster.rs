@@ -31,7 +31,7 @@ use self::inventory::{Inventory, continued_in, find_cluster, find_tables};
 pub(super) use self::table_list::TablesManifest;
 use super::Backups;
 use super::describe::uuid_text;
-use super::future::{blurs_in, refuse_within};
+use super::future::{blurs_in, explain, refuse_within};
 use super::identities::RestoredRights;
 use super::request::into_api_error;
 use super::retry::JobError;
@@ -50,6 +50,10 @@ impl Backups {
         let continued_in = continued_in(&store).await.map_err(into_api_error)?;
         let mut warnings = self.other_histories(&store, &continued_in).await;
         warnings.extend(unreadable.into_iter().chain(self.unguarded_warning(&store)));
+        match blurs_in(&store).await {
+            Ok(blurs) => warnings.extend(blurs.iter().map(explain)),
+            Err(problem) => warnings.push(problem.to_string()),
+        }
         let tables = found.into_iter().map(|(table_id, found)| {
             let mut windows = found.windows();
             let window = windows.pop();
