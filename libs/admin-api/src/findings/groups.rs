@@ -144,6 +144,7 @@ fn remedy_without_leader(
         if silent.len() > 1 && silent.len() + 1 == cluster.nodes.len() {
             remedy += ". If they run, ask one of them: the node that you asked may be cut off";
         }
+        remedy += ". If those volumes are lost, start their nodes with empty ones, and ask again";
         (Action::Start { nodes: away }, remedy)
     } else {
         let remedy = "an election takes a few seconds. If this persists, check the network between the nodes";

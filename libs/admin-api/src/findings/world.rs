@@ -21,6 +21,9 @@ pub(super) fn of_cut_off(cluster: &ClusterStatus) -> Option<Finding> {
     })
 }
 
+/// A stop of more than a week is less likely than a wrong clock.
+const USUAL_STOP_SECONDS_MAX: u64 = 7 * 86_400;
+
 pub(super) fn of_clocks(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     let mut found = Vec::new();
     let jumps = || cluster.nodes.iter().filter_map(|node| Some((&node.name, node.clock_jump?)));
@@ -35,6 +38,12 @@ pub(super) fn of_clocks(cluster: &ClusterStatus, commands: &Commands) -> Vec<Fin
         found.push(if jump.needs_command {
             let remedy = format!("correct the clock if it is wrong. If it is right: {command}");
             Severity::Warning.finding(what, remedy).with(Action::TrustClock)
+        } else if jump.seconds > USUAL_STOP_SECONDS_MAX {
+            let remedy = format!(
+                "unless the node was stopped for that long, correct its clock now: within an hour it trusts that time, and deletes \
+                 what has expired by then. If the time is right: {command}"
+            );
+            Severity::Warning.finding(what, remedy).with(Action::Wait)
         } else {
             let remedy = format!(
                 "this is normal after a long stop, and ends within an hour. Correct the clock before that if it is wrong. To end it now: {command}"
@@ -45,15 +54,13 @@ pub(super) fn of_clocks(cluster: &ClusterStatus, commands: &Commands) -> Vec<Fin
     let ahead = cluster.nodes.iter().map(|node| node.timestamps_ahead_seconds).max();
     if let Some(seconds) = ahead.filter(|seconds| *seconds > 0) {
         let what = format!(
-            "the timestamps of the cluster lie {} in the future, because a clock was ahead or is behind now. Until then, a table can be \
+            "the timestamps of the cluster lie {} in the future, because a clock was ahead or is behind now. While they do, a table can be \
              restored only to the latest time or to an earlier window",
             period(seconds)
         );
-        let remedy = format!(
-            "check the clocks. Requests and backups work, and this ends by itself. To end it sooner, move the tables into a new cluster: {} recover",
-            commands.stator
-        );
-        found.push(Severity::Warning.finding(what, remedy).with(Action::Wait));
+        let remedy = "check the clocks. Requests and backups work, and this ends by itself. To end it sooner, stop the writers, back up every \
+             table, and run `stator recover LOCATION` against a new cluster";
+        found.push(Severity::Warning.finding(what, remedy.to_owned()).with(Action::Wait));
     }
     found
 }
@@ -96,7 +103,7 @@ fn of_stranger(stranger: &Stranger, cluster: &ClusterStatus, commands: &Commands
         (_, true) => (
             Action::StopStranger { node: name.clone() },
             format!(
-                "if it is a copy, stop it. If {name} has moved, start it with its newest volume and name its address in --address. Otherwise \
+                "if it is a copy, or its /readyz says that it was rolled back, stop it. If {name} has moved, start it with its newest volume and name its address in --address. Otherwise \
                  check the network to {name}"
             ),
         ),

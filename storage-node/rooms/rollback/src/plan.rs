@@ -112,7 +112,8 @@ pub(super) fn plan(
     }
     if !request.discard && !others.is_empty() {
         return Err(format!(
-            "The data of {} conflicts with the state of {}. Copy those volumes if you need them, and add --discard to erase them",
+            "The data of {} conflicts with the state of {}. Those volumes may have acknowledged writes that the chosen state lacks, also newer ones. \
+             Copy them if you need those, and add --discard to erase them",
             names(&others).join(", "),
             names(&kept).join(", ")
         ));

@@ -84,7 +84,8 @@ pub fn lost_volume(name: &str, cluster_id: u128) -> String {
         "the volume of {name} is empty, but cluster {} already exists and knows this name; \
          without its old data and votes, it does not vote. If the data still exists, check --data-dir and the mount. \
          Otherwise, to make it a new member and rebuild \
-         its replicas, run `stator replace-node {name}`. If another process runs under this name, give this one another name",
+         its replicas, run `stator replace-node {name}`; if a majority of the volumes is lost, follow `stator status`. \
+         If another process runs under this name, give this one another name",
         hex_id(cluster_id)
     )
 }
