@@ -1,4 +1,4 @@
-"""Real nodes in a slow, wrong or moved world. `storage-node/sim/src/world.rs` has many more worlds in simulated time."""
+"""Real nodes in a slow, wrong or moved world. `storage-node/sim/src/world.rs` has many more, in simulated time."""
 
 import datetime
 import os
@@ -97,7 +97,8 @@ def test_a_jump_of_the_clock_expires_nothing_until_it_is_trusted(world: World) -
 @pytest.mark.parametrize("is_everybody_slow", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_slow_calls_stop_no_group(world: World, is_everybody_slow: bool) -> None:
     nodes, slow = world.three(), Line()
-    for node, peers in zip(nodes, world.relayed(nodes, slow, of=nodes if is_everybody_slow else nodes[2:]), strict=True):
+    relayed = world.relayed(nodes, slow, of=nodes if is_everybody_slow else nodes[2:])
+    for node, peers in zip(nodes, relayed, strict=True):
         node.start(peers)
     table = new_table(nodes)
     eventually(lambda: "n3" in leaders(nodes[0]))
