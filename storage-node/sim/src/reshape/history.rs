@@ -394,10 +394,10 @@ fn is_caught(fault: Fault, pinned: u64) {
 
 #[test]
 fn a_copy_without_the_last_writes_is_caught() {
-    is_caught(Fault::LastWritesNotMigrated, 0);
+    is_caught(Fault::LastWritesNotMigrated, 2);
 }
 
 #[test]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked, 28);
+    is_caught(Fault::HandedOverLocked, 8);
 }

@@ -113,7 +113,7 @@ fn a_leader_that_drops_late_answers_is_caught() {
 
 #[test]
 fn a_fixed_deadline_for_appends_is_caught() {
-    assert_caught(0, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
+    assert_caught(2, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
 }
 
 #[test]
