@@ -13,42 +13,56 @@ use crate::Timing;
 /// Since when the leader of one group has lacked a majority. The group and its network share it.
 #[derive(Debug)]
 pub(crate) struct Backing {
-    lacking_since: Mutex<Option<Instant>>,
-    /// How long the leader goes on sending. It then stays silent for twice as long.
+    lack: Mutex<Option<Lack>>,
+    /// How long the leader sends before each silence.
     patience: Duration,
+}
+
+/// One period without a majority.
+#[derive(Debug, Clone, Copy)]
+struct Lack {
+    /// When the turns of sending and silence began.
+    since: Instant,
+    has_spoken_up: bool,
 }
 
 impl Backing {
     pub(crate) fn new(timing: &Timing) -> Self {
-        Self { lacking_since: Mutex::new(None), patience: timing.election_timeout_max }
+        Self { lack: Mutex::new(None), patience: timing.election_timeout_max }
     }
 
     /// Whether this node leads without a majority. It refuses proposals then, and votes for others.
     pub(crate) fn is_lacking(&self) -> bool {
-        self.lacking_since.lock().is_some()
+        self.lack.lock().is_some()
     }
 
     /// Whether the leader must send nothing now.
     pub(crate) fn is_silent(&self) -> bool {
-        self.lacking_since.lock().is_some_and(|since| is_silent(since.elapsed(), self.patience))
+        self.lack.lock().is_some_and(|lack| is_silent(lack.since.elapsed(), self.patience))
     }
 
     /// Ends a silence, because a candidate has called. It may be the only other voter, and unable to win.
+    ///
+    /// This happens only once. A leader that hears no answers would otherwise disturb every election.
     pub(crate) fn speak_up(&self) {
-        if let Some(since) = self.lacking_since.lock().as_mut() {
-            *since = Instant::now();
+        if let Some(lack) = self.lack.lock().as_mut().filter(|lack| !lack.has_spoken_up) {
+            *lack = Lack { since: Instant::now(), has_spoken_up: true };
         }
     }
 
     /// Records whether this node leads without a majority at this moment.
     pub(crate) fn note(&self, is_lacking: bool) {
-        let mut since = self.lacking_since.lock();
-        *since = is_lacking.then(|| since.unwrap_or_else(Instant::now));
+        let mut lack = self.lack.lock();
+        let begin = || Lack { since: Instant::now(), has_spoken_up: false };
+        *lack = is_lacking.then(|| lack.unwrap_or_else(begin));
     }
 }
 
+/// The first silence lasts two turns of `patience`, and later ones five: followers on a slow network wait for some round trips more,
+/// which this node cannot measure.
 fn is_silent(lacking_for: Duration, patience: Duration) -> bool {
-    !(lacking_for.as_millis() / patience.as_millis().max(1)).is_multiple_of(3)
+    let turn = lacking_for.as_millis() / patience.as_millis().max(1);
+    turn != 0 && turn % 6 != 3
 }
 
 #[cfg(test)]
@@ -56,8 +70,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_without_a_majority_is_silent_for_two_thirds_of_the_time() {
-        let at = |seconds| is_silent(Duration::from_secs(seconds), Duration::from_secs(2));
-        assert_eq!([0, 1, 2, 5, 6, 7, 8].map(at), [false, false, true, true, false, false, true]);
+    fn a_leader_without_a_majority_is_silent_briefly_at_first() {
+        let sends =
+            |seconds: &u64| !is_silent(Duration::from_secs(*seconds), Duration::from_secs(1));
+        assert_eq!(Vec::from_iter((0..20).filter(sends)), [0, 3, 9, 15]);
     }
 }

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -86,7 +86,12 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Peer {
         let target = NodeId(target);
-        Peer { network: self.clone(), target, link: self.links.to(target) }
+        Peer {
+            network: self.clone(),
+            target,
+            link: self.links.to(target),
+            is_behind: AtomicBool::new(false),
+        }
     }
 }
 
@@ -95,6 +100,8 @@ pub(crate) struct Peer {
     network: Network,
     target: NodeId,
     link: Arc<Link>,
+    /// The peer has lacked entries of earlier terms, so [`Self::skip_known`] asks no more.
+    is_behind: AtomicBool,
 }
 
 fn wire_position(log_id: Option<&RaftLogId>) -> Option<WirePosition> {
@@ -229,10 +236,42 @@ impl Peer {
             patience::first_of_repeats(self.network.heartbeat_interval, call).await
         } else if bytes <= SMALL_BYTES_MAX {
             self.ask(ask(), patience::answer_time(&self.link) + transfer_time(bytes)).await
+        } else if let Some(count) = self.skip_known(request).boxed().await? {
+            return Ok((Answer::Appended, count));
         } else {
             return self.send_in_pieces(request).boxed().await;
         };
         Ok((answer?, count))
+    }
+
+    /// Returns how many entries of a large append the peer is found to have, without sending them all. `None` if they must be sent.
+    ///
+    /// A new leader looks for the end of a follower's log by sending entries from the middle of its own. The follower usually has
+    /// them, and on a slow link the group would stand still while they travel. By Raft's log matching, a follower that accepts an entry
+    /// has all earlier ones. So this sends only the end of the append, then the end of its first half, and so on.
+    async fn skip_known(
+        &self,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Result<Option<usize>, RPCError<Types>> {
+        let (entries, term) = (&request.entries, from_vote(&request.vote).term);
+        let is_old = entries.first().is_some_and(|first| from_log_id(&first.log_id).term < term);
+        if !is_old || self.is_behind.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let mut end = entries.len();
+        while end > 1 {
+            let sizes = entries.iter().take(end).rev().map(size_bytes);
+            let (count, bytes) = patience::fitting(sizes, SMALL_BYTES_MAX);
+            let ask = append_of(request, end - count..end);
+            let flight = self.link.admit(|_| bytes).await;
+            match self.ask_in_bulk(ask, flight, patience::answer_time(&self.link)).await? {
+                Answer::Appended => return Ok(Some(end)),
+                Answer::Conflict => end /= 2,
+                _ => return Ok(None),
+            }
+        }
+        self.is_behind.store(true, Ordering::Relaxed);
+        Ok(None)
     }
 
     /// Sends a large append in pieces that fit the link's window. The next one leaves while the last is on its way, so the link stays

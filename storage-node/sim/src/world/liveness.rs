@@ -96,6 +96,22 @@ fn a_connected_majority_serves_in_every_world() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
+/// In this world the leader hears no answers, and its followers are 500 ms apart.
+#[test]
+fn a_deaf_leader_is_replaced_on_the_slowest_network() {
+    simulate(async {
+        let world = World::begin(1).await;
+        world.set_lines(Line::new(500, None));
+        sleep(SECOND * 10).await;
+        world
+            .nodes
+            .set_line(NAMES[2], Line { drops_incoming_answers: true, ..Line::new(200, None) });
+        sleep(SERVES_AFTER).await;
+        world.serves(&NAMES[..2]).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
 #[test]
 fn a_slow_world_depends_only_on_its_seed() {
     assert_repeats(|| simulate(history(1)));
