@@ -20,8 +20,10 @@ use crate::backups::moments::{check_moments, restorable, switch_recovery_on};
 use crate::harness::churn::{Churn, Counts};
 use crate::harness::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
 
-/// The first history with a rollback is that of seed 6.
+/// More seeds follow until each of [`EVENTS`] has happened, because few histories have a rollback.
 const SEEDS: u64 = 7;
+const EVENTS: [&str; 6] =
+    ["acknowledged writes", "reads by lease", "crashes", "joins", "moves", "rollbacks"];
 const SEEDS_WITH_BUG: u64 = 48;
 const CLIENTS: usize = 3;
 const HISTORY: Duration = Duration::from_secs(12);
@@ -70,17 +72,19 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
 fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
     let first = number_in("STATOR_CHURN_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();
-    for seed in first..first + number_in("STATOR_CHURN_SEEDS").unwrap_or(SEEDS) {
+    let end = first + number_in("STATOR_CHURN_SEEDS").unwrap_or(SEEDS);
+    for seed in first.. {
+        if seed >= end {
+            let missing = EVENTS.into_iter().find(|what| all.get(what) <= Some(&0));
+            let Some(what) = missing.filter(|_| first == 0) else { break };
+            assert!(seed < SEEDS_WITH_BUG, "no {what}: {all:?}");
+        }
         println!("seed {seed}");
         let (violations, counts) = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
     }
     println!("{all:#?}");
-    for what in ["acknowledged writes", "reads by lease", "crashes", "joins", "moves", "rollbacks"]
-    {
-        assert!(all.get(what) > Some(&0) || first > 0, "no {what}: {all:?}");
-    }
 }
 
 #[test]
