@@ -105,7 +105,7 @@ impl View {
 
     /// The names whose entries must go when this view follows `before`: the table is newly closed, or is gone.
     ///
-    /// A table that has lost its resource policy counts too. It may be another one, and administrators now read it unchecked.
+    /// This includes a table whose resource policy is gone: it may have been recreated, and administrators now read it unchecked.
     pub(super) fn outdated_tables<'v>(&'v self, before: Option<&'v Self>) -> Vec<&'v String> {
         let Some(before) = before else { return self.closed_tables.iter().collect() };
         let gone = before.tables.iter().filter(|(name, old)| {

@@ -40,7 +40,7 @@ impl Cluster {
         }
     }
 
-    /// Asks the doubted peers for their release. It never ends. Replicas ask too, because each may become the primary.
+    /// Keeps asking the peers that may run 0.3 which release they run. Replicas ask too, because each may become the primary.
     pub(super) async fn probe_doubted(&self) {
         let mut before = Default::default();
         loop {

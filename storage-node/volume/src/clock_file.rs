@@ -13,7 +13,7 @@ pub struct ClockFile {
 }
 
 impl ClockFile {
-    /// The file of the volume in `directory`.
+    /// Returns the clock file of the volume in `directory`.
     #[must_use]
     pub fn of(directory: &Path) -> Self {
         Self { directory: directory.to_owned() }

@@ -43,7 +43,7 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Attempt {
     pub(crate) record: LeaseRecord,
-    /// The version that it replaces.
+    /// The version of the Lease that this write replaces.
     pub(crate) version: String,
     /// Whether no other node has held the lease since this one did.
     pub(crate) is_renewal: bool,

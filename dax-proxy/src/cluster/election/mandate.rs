@@ -26,7 +26,7 @@ pub(crate) struct Wish {
     pub(crate) renew_every: Duration,
 }
 
-/// The result of asking a doubted peer for its release.
+/// The result of asking a peer which release it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
     /// It follows the rules of this module, and is not stopping.

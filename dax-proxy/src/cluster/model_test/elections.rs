@@ -61,7 +61,7 @@ impl World {
     }
 }
 
-/// Plays a scene that keeps invariant 6, and breaks it with each of the mistakes.
+/// Checks that a scenario keeps invariant 6, and that each planted bug makes it fail.
 fn check(
     releases: &'static [Release],
     mistakes: &[Mistake],

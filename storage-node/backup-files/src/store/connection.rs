@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// How often the folder of a Secret is read again. Kubernetes itself needs up to a minute or two to renew it.
 const SECRET_INTERVAL: Duration = Duration::from_secs(15);
-/// Enough for several files of 16 MiB that share two megabits a second.
+/// The time limit of one step. It lets several files of 16 MiB share a link of 2 Mbit/s.
 const STEP_TIME_MAX: Duration = Duration::from_secs(1_200);
 
 pub(super) struct Connection {

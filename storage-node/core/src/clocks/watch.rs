@@ -30,7 +30,7 @@ impl ClockWatch {
 }
 
 impl Cluster {
-    /// Reads both clocks. Returns the time, and what follows from it. Each caller looks for itself, so no jump slips between.
+    /// Returns the wall time and the updated jump state. It reads both clocks on every call, so no caller acts on an unnoticed jump.
     fn look_at_clock(&self) -> (u64, ClockJumps) {
         let mut jumps = self.clocks.watch.jumps.lock();
         let now_millis = self.now_millis();
