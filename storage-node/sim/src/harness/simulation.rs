@@ -10,6 +10,10 @@ use stator_kit::task::blocking;
 use stator_replication::NodeId;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::time::Instant;
+use tracing::subscriber::DefaultGuard;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use xxhash_rust::xxh3::xxh3_64;
 
 thread_local! {
@@ -37,10 +41,23 @@ pub(crate) fn simulate<T>(history: impl Future<Output = T>) -> T {
     builder.rng_seed(RngSeed::from_bytes(b"stator")).enable_all().start_paused(true);
     let runtime = builder.build().unwrap();
     BEGAN.set(Some(runtime.block_on(async { Instant::now() })));
+    let _log = log_if_asked();
     let output = runtime.block_on(Box::pin(history));
     drop(runtime);
     BEGAN.set(None);
     output
+}
+
+/// Prints the log of the nodes with the simulated time, if `STATOR_SIM_LOG` has a filter such as `info,openraft=warn`.
+fn log_if_asked() -> Option<DefaultGuard> {
+    let filter: Targets = std::env::var("STATOR_SIM_LOG").ok()?.parse().unwrap();
+    let time: fn(&mut Writer<'_>) -> std::fmt::Result = |writer| {
+        let began = BEGAN.with_borrow(|began| *began);
+        write!(writer, "{:8.3}", began.map_or(0.0, |began| began.elapsed().as_secs_f64()))
+    };
+    let lines =
+        tracing_subscriber::fmt::layer().with_ansi(false).with_timer(time).with_filter(filter);
+    Some(tracing::subscriber::set_default(tracing_subscriber::registry().with(lines)))
 }
 
 /// Runs a history twice. Both runs must give the same result, and their nodes must send the same bytes at the same times.
