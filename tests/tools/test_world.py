@@ -244,19 +244,27 @@ def test_a_damaged_node_lets_the_format_level_be_raised_for_its_repair(world: Wo
 
 @pytest.mark.long
 def test_a_snapshot_from_the_time_alone_is_refilled(world: World) -> None:
-    nodes = world.three()
-    nodes[0].start(peers_of(nodes[:1]), f"--address={nodes[0].address}")
+    nodes, incoming = world.three(), Line()
+    addresses = world.relayed(nodes, incoming, of=nodes[:1])[1]
+    nodes[0].start(peers_of(nodes[:1]), f"--address={addresses['n1']}")
     table = new_table(nodes[:1])
     nodes[0].kill()
     alone = world.machine("n1", copy_of=nodes[0])
     for count, node in enumerate(nodes, 1):
-        node.start(peers_of(nodes[:count]), f"--address={node.address}")
+        node.start(dict(list(addresses.items())[:count]), f"--address={addresses[node.name]}")
         eventually(node.is_ready)
     eventually(lambda: nodes[0].is_whole() and nodes[1].put(table, range(40)))
     time.sleep(3)
     nodes[0].kill()
     shutil.rmtree(nodes[0].volume)
     alone.volume.rename(nodes[0].volume)
-    nodes[0].start(peers_of(nodes))
+    # Its catalog has no peers, and their calls are late. So it has to ask those of --peers.
+    incoming.drops_everything = True
+    nodes[0].start(addresses)
+    eventually(lambda: not nodes[0].is_ready())
+    for _ in range(20):
+        time.sleep(0.2)
+        assert not nodes[0].is_ready()
+    incoming.drops_everything = False
     eventually(lambda: nodes[1].is_whole() and nodes[1].status()["nodes"][0]["incarnation"] == 2)
     assert eventually(lambda: nodes[0].count(table)) == 40

@@ -143,7 +143,7 @@ impl Rollbacks {
         }
         let guard = Arc::clone(self.guard.get_or_init(|| guard));
         let logs = self.log_ends();
-        let is_alone = self.cluster.is_alone();
+        let is_alone = self.cluster.is_alone() && self.listed_outside_catalog().is_empty();
         if is_alone {
             guard.admit();
         }
@@ -339,12 +339,28 @@ impl Rollbacks {
         is_serving
     }
 
+    /// Returns contacts for the other nodes of `--peers` that the catalog lacks. If the catalog is outdated, they may serve now.
+    fn listed_outside_catalog(&self) -> Vec<NodeId> {
+        let Addresses { book, listed, .. } = &self.cluster.reach.addresses;
+        let is_unknown = |name: &str| {
+            name != self.cluster.identity.name && self.cluster.node_named(name).is_none()
+        };
+        let unknown = listed.iter().filter(|(name, _)| is_unknown(name));
+        unknown.map(|(_, address)| book.contact(address)).collect()
+    }
+
     fn blocked_peers(&self, guard: &RollbackGuard) -> Vec<NodeId> {
         self.cluster.other_nodes().filter(|peer| guard.gate().is_blocked(*peer)).collect()
     }
 
     /// Asks all peers once. A volume that is known to be a clone waits for all of them, unless the cluster serves without it.
     async fn check_at_start(&self, guard: &RollbackGuard) {
+        if self.cluster.is_alone() {
+            // If the cluster has grown since, nothing else keeps this volume from serving: it is a majority by itself.
+            let ask = |listed| self.call_back(guard, listed);
+            let answers = join_all(self.listed_outside_catalog().into_iter().map(ask)).await;
+            answers.iter().flatten().for_each(|answer| self.meet(guard, &answer.knowledge));
+        }
         for is_first in [true].into_iter().chain(std::iter::repeat(false)) {
             let ask = |peer| async move {
                 let is_serving = match is_first {
@@ -506,11 +522,8 @@ impl Rollbacks {
         let (name, since_millis) = (self.cluster.identity.name.clone(), verdict.found_at_millis);
         let question = Question::MayRefill { name, since_millis };
         let mut answer = Err("no other node is in service".to_owned());
-        // An outdated catalog may lack the nodes that serve now.
-        let Addresses { book, listed, .. } = &self.cluster.reach.addresses;
-        let listed = listed.iter().filter(|(name, _)| self.cluster.node_named(name).is_none());
-        let listed = listed.map(|(_, address)| book.contact(address));
-        for peer in self.cluster.other_nodes().chain(listed).collect::<Vec<_>>() {
+        for peer in Vec::from_iter(self.cluster.other_nodes().chain(self.listed_outside_catalog()))
+        {
             let reply = self.ask_about_volumes(peer, question.clone(), REQUEST_TIMEOUT * 2).await;
             if let Ok(Reply::MayRefill(said)) = reply {
                 answer = said;
