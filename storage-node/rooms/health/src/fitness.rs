@@ -60,12 +60,13 @@ impl Health {
 
     async fn observe_round(&self, began: Instant) -> Round {
         let asked = self.fellow_voters();
+        // Taken before the calls: if the round trips get shorter meanwhile, their wait must not count as a pause of this process.
+        let waited = asked.iter().map(|node| self.cluster.time_for(*node, ROUND)).max();
         let answers = asked.iter().map(|node| async move {
             Some((*node, self.cluster.report_within(*node, ROUND).await?.vitals))
         });
         let answers = join_all(answers).await.into_iter().flatten().collect();
         let links = self.cluster.replication.links();
-        let waited = asked.iter().map(|node| self.cluster.time_for(*node, ROUND)).max();
         let heard = asked.iter().filter(|node| !self.cluster.reach.is_silent(**node));
         let round_trip = heard.filter_map(|node| links.to(*node).round_trip()).min();
         let sync = self.cluster.replication.sync_times().take_mean();
