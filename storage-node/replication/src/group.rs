@@ -398,19 +398,6 @@ impl GroupHandle {
             && !self.inner.gate.is_closed()
     }
 
-    /// Asks this leader to hand the group over to `to`. Returns once it was asked; watch [`GroupHandle::leader`].
-    ///
-    /// # Errors
-    /// [`ReadError`] when this node does not lead or has stopped.
-    #[boxed]
-    pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
-        if self.leadership().is_none() {
-            return Err(ReadError::NotLeader { hint: self.leader() });
-        }
-        let asked = self.inner.raft.trigger().transfer_leader(to.0).await;
-        asked.map_err(|_| ReadError::StorageFailed)
-    }
-
     /// Makes this node stand for election now, unless it has promised its vote to somebody else, or has come back to the group and
     /// lacks entries that it had.
     ///

@@ -15,6 +15,8 @@ use crate::raft::{RaftLogId, from_membership};
 
 /// How long a change may take. Without a majority it would take for ever.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a successor may take to acknowledge the leader's log before a handover, beyond two round trips.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// A node that lacks no more entries than this gets them with its next message, also under load.
 const LAG_ENTRIES_MAX: u64 = 1024;
 
@@ -77,6 +79,32 @@ impl GroupHandle {
             }
             Err(_) => tracing::debug!(%group, "changing the members timed out"),
         }
+    }
+
+    /// Asks this leader to hand the group over to `to`. Returns once it was asked; watch [`GroupHandle::leader`].
+    ///
+    /// A handover stops the group's writes until `to` has the whole log, and a few large entries take long on a slow link. So the
+    /// leader goes on serving until `to` has acknowledged the present end of the log, and gives up if that is late.
+    ///
+    /// # Errors
+    /// [`ReadError::Timeout`] if `to` is too far behind; another [`ReadError`] if this node does not lead or has stopped.
+    #[boxed]
+    pub async fn transfer_leader(&self, to: NodeId) -> Result<(), ReadError> {
+        if self.leadership().is_none() {
+            return Err(ReadError::NotLeader { hint: self.leader() });
+        }
+        let mut metrics = self.inner.raft.metrics();
+        let end = metrics.borrow_watched().last_log_index;
+        let caught_up = async {
+            while !self.members().iter().any(|member| member.node == to && member.matched >= end) {
+                metrics.changed().await.map_err(|_| ReadError::StorageFailed)?;
+            }
+            Ok(())
+        };
+        let limit = CATCH_UP_TIME + self.inner.links.round_trip(to) * 2;
+        tokio::time::timeout(limit, caught_up).await.unwrap_or(Err(ReadError::Timeout))?;
+        let asked = self.inner.raft.trigger().transfer_leader(to.0).await;
+        asked.map_err(|_| ReadError::StorageFailed)
     }
 
     /// Asks `to` to lead the group, and waits until this node does not lead it any more.
