@@ -13,8 +13,8 @@
 //! 4. *The primary serves hits and acknowledges writes only while no other node can have taken over* ([`election`]), and
 //!    grants no lease beyond that. So no node serves hits at the moment when another takes over. The new primary keeps its
 //!    entries if the lease lists it as in sync, else it drops them. This is safe, because the old primary took a
-//!    replica off that list before it acknowledged any write without it. A holder of the lease that lacks a promise
-//!    *pauses*: it keeps its sessions and entries for a while, but counts as no primary.
+//!    replica off that list before it acknowledged any write without it. When a voucher's promise expires, the holder
+//!    *pauses*: it keeps its sessions and entries for a while, but does not act as the primary.
 //! 5. *A node that sees no primary reads from the store*, strongly, and stores nothing. It acknowledges a write only
 //!    when the write is settled: by the primary, if there is one by then, or because every other node has dropped the
 //!    key and says that it is not the primary. A node that can find out neither refuses writes before it sends them. So
@@ -91,7 +91,7 @@ pub(crate) struct Cluster {
     transport: Arc<dyn Transport>,
     random: SharedRandom,
     tasks: TaskOwner,
-    /// Locked before any other field.
+    /// Lock order: lock this before any other field.
     candidate: Mutex<Candidate>,
     view: Mutex<View>,
     /// By the node's name.
@@ -191,7 +191,7 @@ impl Cluster {
         self.sessions.tenure(Instant::now()).is_some()
     }
 
-    /// Whether this node is the primary now, or only pauses.
+    /// Whether this node is the primary, even a paused one.
     pub(crate) fn is_holder(&self) -> bool {
         self.sessions.is_held(Instant::now())
     }

@@ -48,7 +48,7 @@ const REQUEST_KEYS: [KeyKind; 7] = [
 
 pub(crate) struct View {
     pub(crate) digest: String,
-    /// When it arrived. Its rules apply only to a table that has had its name since: see [`crate::upstream::Tables::confirm`].
+    /// When this view arrived. Its rules apply only to tables confirmed since then: see [`crate::upstream::Tables::confirm`].
     pub(crate) received: Instant,
     /// Whether any table is closed or has a resource policy.
     pub(crate) limits_administrators: bool,
@@ -103,9 +103,9 @@ impl View {
         self.limits_administrators || self.keys.directory.rows().next().is_some()
     }
 
-    /// The names whose entries must go when this view follows `before`: the table is newly closed, or is gone.
+    /// Returns the tables whose entries must be dropped when this view replaces `before`: those newly closed or deleted.
     ///
-    /// This includes a table whose resource policy is gone: it may have been recreated, and administrators now read it unchecked.
+    /// A table that has lost its resource policy counts too: it may have been recreated, and administrators now read it unchecked.
     pub(super) fn outdated_tables<'v>(&'v self, before: Option<&'v Self>) -> Vec<&'v String> {
         let Some(before) = before else { return self.closed_tables.iter().collect() };
         let gone = before.tables.iter().filter(|(name, old)| {

@@ -159,7 +159,7 @@ pub(super) async fn answer_question(
     Ok(Answer::ok(json.to_string(), CacheOutcome::Bypass))
 }
 
-/// Decides a read for a sidecar, and names the tables for which the decision holds.
+/// Authorizes a read for a sidecar. The permit has the ids of the tables to which the decision applies.
 async fn permit(proxy: &Proxy, call: &Call) -> Result<Permit, Answer> {
     let decider = proxy.decider(&call.sender);
     let decider = decider.ok_or_else(|| ApiError::unavailable("This node has no policies."))?;

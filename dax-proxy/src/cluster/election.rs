@@ -1,13 +1,13 @@
-//! Which node is the primary: the holder of a lease in Kubernetes, or always the first peer.
+//! Elects the primary: the holder of a lease in Kubernetes or, without a lease, always the first peer.
 //!
-//! The lease lasts [`DURATION`], so that the API server may be slow. A failover need not wait that long: the lease lists
-//! [`Voucher`]s, replicas that keep promising not to take over for [`PROMISE`]. The holder serves only while all their promises
-//! run ([`Mandate`]), and each of them may take over when its own has expired ([`Candidate`]).
+//! The lease lasts [`DURATION`], to tolerate a slow API server. Failover is faster, because the lease lists [`Voucher`]s:
+//! replicas that repeatedly promise not to take over for [`PROMISE`]. The holder serves only while the promises of all vouchers
+//! are valid ([`Mandate`]). So a voucher may take over as soon as its own promise has expired ([`Candidate`]).
 //!
-//! Nodes of release 0.3 promise nothing, and take any lease that has not changed for [`FORMER_DURATION`]. While one of them may
-//! run, the holder is *cautious*: it keeps to that time.
+//! Nodes of release 0.3 make no promises, and take any lease that has not changed for [`FORMER_DURATION`]. A peer that may run
+//! 0.3 is *doubted*. While a peer is doubted, the holder is *cautious*: it acts as if the lease had that shorter duration.
 //!
-//! This module has the times and the content of the lease. Its submodules decide, without I/O or a clock.
+//! This module defines the timing and the content of the lease. Its submodules make the decisions, without I/O or a clock.
 
 mod candidate;
 mod mandate;
@@ -24,29 +24,29 @@ use tokio::time::Instant;
 pub(super) use self::candidate::{Attempt, Candidate, Step};
 pub(super) use self::mandate::{Mandate, Probe, Wish};
 
-/// How long the lease must stay unchanged before a node that it does not list may take it.
+/// How long the lease must stay unchanged before a node that is not a voucher may take it.
 pub const DURATION: Duration = Duration::from_secs(15);
-/// How long a node holds the lease after it has sent a renewal: a twentieth less than [`DURATION`].
+/// How long a node holds the lease after it has sent a renewal. It is 5% less than [`DURATION`], to allow for clock drift.
 pub(super) const TENURE: Duration = Duration::from_millis(14_250);
 /// How often the holder renews the lease, and how often a replica that hears from the holder reads it.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
-/// How long one call to the API server may take. [`TENURE`] has room for two that time out, and then for a slow read and write.
+/// The timeout of one call to the API server. Two timeouts, and then a slow read and write, fit into [`TENURE`].
 pub(super) const CALL_PATIENCE: Duration = Duration::from_secs(3);
 
-/// How long a replica that has vouched does not take over.
+/// How long a replica's promise not to take over is valid.
 const PROMISE: Duration = Duration::from_millis(1_500);
-/// How long the holder relies on a promise after it has asked for it: a twentieth less than [`PROMISE`].
+/// How long the holder relies on a promise, counted from its request. It is 5% less than [`PROMISE`], to allow for clock drift.
 const RELIED_ON: Duration = Duration::from_millis(1_425);
-/// How often the holder asks for promises, and how often a node reads the lease while no holder asks it.
+/// How often the holder requests promises. A node without a valid promise reads the lease at the same interval.
 pub(super) const ROUND: Duration = Duration::from_millis(250);
-/// After this, no replica has a lease of a process that has stopped serving: it is a tenth longer than such a lease.
+/// How long after a primary stops serving all session leases of its replicas have expired: their duration plus 10%.
 pub(super) const LEASES_OVER: Duration = Duration::from_millis(1_100);
 
-/// How long a silent primary of release 0.3 keeps the lease.
+/// How long a lease that release 0.3 has written lasts without a renewal.
 const BRIEF_DURATION: Duration = Duration::from_millis(1_500);
-/// The same for release f6d6e16 or earlier. All releases up to 0.3 also wait this long for a [`Term::Long`].
+/// How long a lease of release f6d6e16 or earlier lasts. Releases up to 0.3 also assume this duration for a [`Term::Long`].
 const FORMER_DURATION: Duration = Duration::from_secs(2);
-/// How long a cautious holder serves after it has sent a renewal: a twentieth less than [`FORMER_DURATION`].
+/// How long a cautious holder serves after it has sent a renewal: 5% less than [`FORMER_DURATION`].
 const CAUTIOUS_TENURE: Duration = Duration::from_millis(1_900);
 /// How often a cautious holder renews the lease.
 const CAUTIOUS_RENEW_EVERY: Duration = Duration::from_millis(500);
@@ -54,24 +54,24 @@ const CAUTIOUS_RENEW_EVERY: Duration = Duration::from_millis(500);
 /// The content of the lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseRecord {
-    /// Name of the primary among the peers; empty if the last one has given the lease back.
+    /// The primary's peer name; empty if the last holder has released the lease.
     pub holder: String,
-    /// A random number of the holder's process; `None` if it has given the lease back. It counts only in a [`Term::Long`].
+    /// The random id of the holder's process; `None` if the holder has released the lease. Valid only in a [`Term::Long`].
     pub process: Option<u64>,
     /// How often a node has taken the lease. It is the epoch of the primary.
     pub transitions: u64,
     /// Which rules the last writer follows.
     pub term: Term,
-    /// What the holder says of the other nodes.
+    /// The holder's lists of the other nodes.
     pub roster: Roster,
 }
 
-/// The rules of the node that has last written the lease.
+/// Which election rules the last writer of the lease follows.
 ///
-/// Earlier releases write back the parts of a lease that they do not know. So only the term tells whether those parts are current.
+/// Earlier releases preserve the fields that they do not know. So only the term tells whether those fields are current.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Term {
-    /// No node has written it. It is new, or replaces one that was deleted while a node held it.
+    /// No node has held this lease. It is new, or replaces a deleted lease whose holder may still serve.
     #[default]
     Blank,
     /// Release f6d6e16 or earlier.
@@ -85,25 +85,25 @@ pub enum Term {
 /// The other nodes, as the holder of the lease lists them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roster {
-    /// Names of the replicas that have carried out every acknowledged write, and keep their entries if they take over.
-    /// Before the holder acknowledges a write without one of them, it takes that one off the list.
+    /// Names of the replicas that have applied every acknowledged write. They keep their cache entries if they take over.
+    /// The holder removes a replica from this list before it acknowledges a write without that replica.
     pub in_sync: Vec<String>,
-    /// The replicas that may take over as soon as their promise has expired. It counts only in a [`Term::Long`].
+    /// The replicas that may take over as soon as their promise has expired. Valid only in a [`Term::Long`].
     pub vouchers: BTreeSet<Voucher>,
-    /// Names of the peers that may run release 0.3, for the next holder. It counts only in a [`Term::Long`].
+    /// Names of the peers that may run release 0.3. The next holder inherits them. Valid only in a [`Term::Long`].
     pub doubted: BTreeSet<String>,
 }
 
-/// A replica that vouches for the holder.
+/// A replica that promises the holder not to take over, and in return may take over as soon as its promise has expired.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voucher {
-    /// Name among the peers.
+    /// The replica's peer name.
     pub name: String,
-    /// The number under which it promises. A restarted replica has forgotten its promise, so it has another number.
+    /// Identifies the promises of one process. A restarted replica has forgotten its promise, so it uses a new token.
     pub token: u64,
 }
 
-/// Why the lease could not be read or written. After a write, its outcome is unknown, and it may still take effect.
+/// Why the lease could not be read or written. A failed write has an unknown outcome: it may still take effect.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the lease: {0}")]
 pub struct LeaseError(pub String);
@@ -113,8 +113,8 @@ pub trait LeaseStore: Send + Sync {
     /// The record and its version; `None`: there is no lease.
     fn read(&self) -> BoxFuture<'_, Result<Option<(LeaseRecord, String)>, LeaseError>>;
 
-    /// Writes the record if its version is still `version`; `None`: if there is no lease. Returns the new version, or `None` if
-    /// another write was faster.
+    /// Writes the record if the lease still has `version`. A `version` of `None` creates the lease. Returns the new version, or
+    /// `None` on a conflict with another write.
     fn write(
         &self,
         record: LeaseRecord,
@@ -150,7 +150,7 @@ pub(crate) enum View {
 }
 
 impl View {
-    /// The view of a node that has read `record` after `read_at`, and does not hold the lease.
+    /// Returns the view of a node that does not hold the lease. `read_at` is when it sent the read that returned `record`.
     pub(super) fn of(record: &LeaseRecord, read_at: Instant) -> Self {
         Self::Other {
             holder: record.holder.clone(),

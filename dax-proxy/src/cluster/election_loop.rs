@@ -1,4 +1,4 @@
-//! This node's part in the election: it makes the calls that the candidate decides on, and becomes the primary when it may.
+//! Runs the election on this node: makes the API calls that the candidate decides on, and becomes the primary when it wins.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use super::election::{
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
 
-/// How long giving the lease back may take: enough for a write that loses to an earlier one, a read and a write, at a second each.
+/// The timeout for releasing the lease. It allows for a conflicting write, a read and a second write, at one second each.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(3_500);
-/// The calls that it may make.
+/// The maximum number of API calls for releasing the lease.
 const RELEASE_CALLS: usize = 4;
 
 /// Logs when this node has served no hits for a while, and when it serves them again.
@@ -123,7 +123,7 @@ impl Cluster {
         }
     }
 
-    /// The candidate's next step, the wish behind it, and the number of removals that the wish reflects.
+    /// Returns the candidate's next step, the wanted roster, and how many removals from the in-sync list that roster includes.
     fn next_step(&self, stands: bool) -> (Step, Wish, u64) {
         let (in_sync, removals) = self.sessions.in_sync();
         self.heard_of(&in_sync);
@@ -154,7 +154,7 @@ impl Cluster {
 
     async fn write_lease(&self, store: &dyn LeaseStore, attempt: Attempt, removals: u64) {
         let Attempt { record, version, is_renewal, is_in_sync } = attempt;
-        // Counted from before the write is sent, because the others count from when they see it.
+        // The tenure counts from before the write is sent, so it starts before any other node can see the write and start its wait.
         let sent = Instant::now();
         let Some(Some(version)) = within_patience(store.write(record.clone(), Some(version))).await
         else {
@@ -204,7 +204,7 @@ impl Cluster {
         self.role.stop_hits()
     }
 
-    /// Gives the lease back, so that the next primary waits only for the leases of the replicas. If this fails, it waits longer.
+    /// Releases the lease, so that the next primary waits only for the replicas' session leases, and not for this lease to expire.
     async fn release(&self, store: &dyn LeaseStore) {
         let calls = async {
             for _ in 0..RELEASE_CALLS {

@@ -18,10 +18,10 @@ const IN_SYNC: &str = "stator.dev/in-sync";
 const VOUCHERS: &str = "stator.dev/vouchers";
 /// Annotation: the names of the peers that may run release 0.3, separated by commas.
 const DOUBTED: &str = "stator.dev/doubted";
-/// Annotation: the number of the holder's process.
+/// Annotation: the random id of the holder's process.
 const PROCESS: &str = "stator.dev/process";
 
-/// `leaseDurationSeconds` stands for the [`Term`], because every release overwrites that field.
+/// `leaseDurationSeconds` encodes the [`Term`], because every release overwrites that field.
 const BRIEF_SECONDS: i32 = 1;
 const FORMER_SECONDS: i32 = 2;
 const LONG_SECONDS: i32 = 15;
@@ -31,7 +31,7 @@ pub struct KubernetesLease {
     api: Api<Lease>,
     name: String,
     clock: SharedClock,
-    /// The Lease as it was last read or written. Its labels and owners belong to others and are written back.
+    /// The Lease as last read or written. A write preserves its labels and owner references, which other programs manage.
     read: Mutex<Lease>,
 }
 
@@ -134,7 +134,7 @@ fn annotations_of(record: &LeaseRecord) -> [(&'static str, String); 4] {
     ]
 }
 
-/// A voucher that cannot be read is left out, so its node waits out the Lease.
+/// Parses a Lease. It skips a malformed voucher, whose node must then wait for the Lease to expire.
 fn record_of(lease: &Lease) -> LeaseRecord {
     let annotation = |key: &str| {
         let annotations = lease.metadata.annotations.as_ref();

@@ -99,7 +99,7 @@ impl Call for Join {
     type Answer = Admission;
 }
 
-/// A [`Join`] by a replica that follows the rules of [`super::election`]. A plain one makes the holder of a lease cautious.
+/// A [`Join`] from a replica that follows the rules of [`super::election`]. After a plain `Join`, the holder doubts the sender.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Enlist(pub(crate) Join);
 
@@ -111,7 +111,7 @@ impl Call for Enlist {
 /// The holder of the lease asks a replica to promise that it does not take over for a while.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Vouch {
-    /// Name among the peers.
+    /// The holder's peer name.
     pub(crate) holder: String,
 }
 
@@ -121,18 +121,18 @@ impl Call for Vouch {
     type Answer = Option<u64>;
 }
 
-/// Asks a node for its part in the election. Release 0.3 does not know the call.
+/// Asks a node for its election state. Release 0.3 does not support this call.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Hello;
 
 /// Answers [`Hello`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
-    /// Whether the node stops, so that its answer says nothing about the next process of its name.
+    /// Whether the node is stopping. Its next process may run another release.
     pub(crate) is_stopping: bool,
     /// Whether it admits replicas now.
     pub(crate) is_holder: bool,
-    /// Whether it may take itself for the holder of the lease, now or when the answer to a write arrives.
+    /// Whether it may hold the lease. That includes a write whose response has not arrived yet.
     pub(crate) may_hold: bool,
 }
 

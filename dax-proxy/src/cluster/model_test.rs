@@ -12,7 +12,7 @@
 //! entry expires.
 //!
 //! The checker itself is tested: each [`Mistake`] breaks one of the rules, and `every_mistake_is_caught` asserts that
-//! the checker finds it. [`scenarios`] and [`elections`] play what chance seldom brings about.
+//! the checker finds it. [`scenarios`] and [`elections`] script the cases that random runs seldom reach.
 
 #[cfg(not(tokio_unstable))]
 compile_error!(
@@ -64,7 +64,7 @@ const TTL: Duration = Duration::from_secs(6);
 const UNSEEN: Duration = Duration::from_secs(3);
 /// Simulated duration of one run.
 const LASTS: Duration = Duration::from_secs(30);
-/// A scene that takes this long in simulated time waits for something that never happens.
+/// The timeout of a scenario in simulated time. A scenario that reaches it is stuck.
 const ENDLESS: Duration = Duration::from_secs(600);
 
 /// Breaks one rule of the cluster.
@@ -84,13 +84,13 @@ enum Mistake {
     FillsReadAnyReplica,
     /// If a replica does not answer, the primary assumes that it has promised again.
     SilenceVouches,
-    /// A restarted node takes the place in the lease that its name has, although it has forgotten its promises.
+    /// A restarted node uses the lease's entry for its name, although it has forgotten its promises.
     NamesAreProcesses,
-    /// Nodes that the lease does not list wait no longer for it than in release 0.3.
+    /// Nodes that are not vouchers wait only as long for the lease as release 0.3 does.
     NobodyWaitsOutTheLease,
     /// A write of the lease whose outcome is unknown counts as done.
     UnknownWritesSucceed,
-    /// The primary takes a node of release 0.3 for one of its own.
+    /// The primary mistakes a node of release 0.3 for one of the current release.
     EveryPeerIsCurrent,
     /// A node takes a blank lease, although a peer still serves under the deleted one.
     BlankLeasesAreFree,
@@ -116,7 +116,7 @@ struct World {
     floors: Mutex<BTreeMap<&'static str, usize>>,
     next_version: Mutex<u64>,
     counts: Mutex<Counts>,
-    /// Each process is of one of these.
+    /// The releases that a process may run.
     releases: &'static [Release],
     end: Instant,
 }
@@ -362,7 +362,7 @@ impl World {
         self.start(name, self.one_of(self.releases));
     }
 
-    /// Begins a fault of the API server, or none. It overlaps with the next fault of the nodes.
+    /// May start a fault of the API server, which overlaps with the next fault of the nodes.
     fn disturb_the_api_server(&self) {
         let api = &self.network.api;
         api.set_latency(Duration::ZERO);

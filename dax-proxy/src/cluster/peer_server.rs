@@ -173,7 +173,7 @@ impl PeerServer {
 }
 
 impl Cluster {
-    /// The sender may be of release 0.3. That counts even if it is not admitted, because it watches the lease anyway.
+    /// Answers a join that may come from release 0.3. Even a refused sender is doubted, because it can still take the lease.
     async fn answer_plain_join(self: &Arc<Self>, join: Join) -> Admission {
         if self.is_peer(&join.member.name) {
             self.sessions.with_mandate(|mandate| mandate.doubt(&join.member.name, Instant::now()));

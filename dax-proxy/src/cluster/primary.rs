@@ -11,8 +11,8 @@
 //!
 //! A replica that was expelled must not take over with what it holds. So the primary first writes the lease without it.
 //!
-//! When its [`Mandate`] runs out, the primary pauses: it serves no hits, and grants leases of no length. Its sessions go on, so
-//! all nodes still have their entries when the mandate is extended.
+//! When its [`Mandate`] expires, the primary pauses: it serves no hits, and grants session leases of zero length. The sessions
+//! continue, so all nodes still have their entries when the mandate is extended.
 
 mod replica_session;
 #[cfg(test)]
@@ -35,10 +35,10 @@ use crate::hits_until::HitsUntil;
 
 /// How long a replica may serve hits without asking again.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
-/// A pause that lasts this long ends the tenure. The holder then asks for no more promises, so a replica may take over.
+/// A pause of this length ends the tenure. The holder then stops requesting promises, so a replica can take over.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
-/// How long a write waits for the sessions. Each ends much sooner if it makes no progress, unless the node is stopping.
+/// The longest that a write waits for the sessions. A stalled session ends much sooner, unless the node is stopping.
 const SESSIONS_PATIENCE: Duration = Duration::from_secs(20);
 
 /// All sessions while this node is the primary.
@@ -48,7 +48,7 @@ pub(crate) struct ReplicaSessions {
     unlist: Notify,
     /// Whether there may be a session: every change of the caches asks this first.
     any: AtomicBool,
-    /// Until when this node serves hits as the primary. It follows the state.
+    /// Until when this node serves hits as the primary. It is derived from `state`.
     hits: HitsUntil,
     state: Mutex<State>,
 }
@@ -67,7 +67,7 @@ struct State {
     /// Replicas taken off the list since the process started.
     removals: u64,
     tenure: Option<Tenure>,
-    /// It outlives a tenure, as the list in the lease does.
+    /// Kept across tenures, because the lease's list of vouchers outlives a tenure too.
     mandate: Mandate,
     /// Number of the last tenure: what began in one is not acknowledged in another.
     number: u64,
@@ -125,7 +125,7 @@ impl ReplicaSessions {
         had_tenure
     }
 
-    /// Reads or changes the mandate. Hits and leases keep to it as soon as this returns.
+    /// Runs `change` on the mandate. The new limit applies to hits and session leases as soon as this returns.
     pub(super) fn with_mandate<T>(&self, change: impl FnOnce(&mut Mandate) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state.mandate);
@@ -145,18 +145,18 @@ impl ReplicaSessions {
         self.hits.allows(now)
     }
 
-    /// Whether this node is the primary, or only pauses.
+    /// Whether this node is the primary, even a paused one.
     pub(crate) fn is_held(&self, now: Instant) -> bool {
         self.state.lock().held(now).is_some()
     }
 
-    /// Whether a tenure has run out, and was not given up yet.
+    /// Whether the tenure has expired, but `give_up` has not been called yet.
     pub(crate) fn has_lapsed(&self, now: Instant) -> bool {
         let state = self.state.lock();
         state.tenure.is_some() && state.held(now).is_none()
     }
 
-    /// Whether this node holds the lease, and that peer is its replica or may be listed as a voucher.
+    /// Whether to request a promise from that peer: this node is the holder, and the peer has a session or may be a listed voucher.
     pub(crate) fn wants_promise(&self, name: &str, now: Instant) -> bool {
         let state = self.state.lock();
         let has_session = state.open.iter().any(|session| session.member.name == name);
@@ -194,7 +194,7 @@ impl ReplicaSessions {
         self.unlist.notify_one();
     }
 
-    /// The tenure in force; `None` if this node is not the primary, or pauses.
+    /// Returns the number of the current tenure; `None` if this node is not the primary, or is paused.
     pub(crate) fn tenure(&self, now: Instant) -> Option<u64> {
         let state = self.state.lock();
         let tenure = state.tenure?;
@@ -227,7 +227,7 @@ impl ReplicaSessions {
         let mut listing = self.listing.subscribe();
         loop {
             let until = self.state.lock().serves_until();
-            // The result borrows the listing. It must be gone before `tenure` locks the state, or `give_up` could deadlock with this.
+            // The result of `wait_for` holds the listing's lock. Drop it before `tenure` locks the state, or `give_up` could deadlock.
             let written = async {
                 let is_over =
                     |listing: &Listing| listing.tenure != tenure || listing.removals >= removals;
@@ -244,7 +244,7 @@ impl ReplicaSessions {
         }
     }
 
-    /// Waits until every session has carried out all changes published so far, or has ended. `false`: it has given up.
+    /// Waits until every session has applied all changes published so far, or has ended. Returns `false` on a timeout.
     pub(crate) async fn carried_out(&self) -> bool {
         let waits: Vec<(Arc<ReplicaSession>, u64)> = {
             let state = self.state.lock();
@@ -341,13 +341,13 @@ impl ReplicaSessions {
 }
 
 impl State {
-    /// The tenure, also during a pause.
+    /// Returns the current tenure, even during a pause.
     fn held(&self, now: Instant) -> Option<Tenure> {
         let tenure = self.tenure.filter(|tenure| tenure.until.is_none_or(|until| now < until))?;
         self.mandate.limit().is_none_or(|limit| now < limit + PAUSE_MAX).then_some(tenure)
     }
 
-    /// Until when the tenure and the mandate both last; `None`: neither has an end.
+    /// Returns when the tenure or the mandate ends, whichever is first; `None` if neither has an end.
     fn serves_until(&self) -> Option<Instant> {
         let until = self.tenure.and_then(|tenure| tenure.until);
         until.into_iter().chain(self.mandate.limit()).min()

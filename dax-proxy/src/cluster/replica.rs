@@ -74,10 +74,10 @@ impl Cluster {
         }
     }
 
-    /// Begins a session with the primary. Returns its answer, if there is one. `enlists`: the primary knows [`Enlist`].
+    /// Begins a session with the primary, and returns its answer, if any. `enlists` says that the primary supports [`Enlist`].
     async fn join(&self, primary: usize, enlists: bool) -> Option<Admission> {
         let peer = self.peers.get(primary)?;
-        // The lease may still name a primary that has stepped down or restarted. Then this node takes over with its entries.
+        // Joining drops this node's entries. The lease may name a primary that has stepped down or restarted, so ask it first.
         if enlists && self.role.is_clean() {
             let greeting = call(self.transport.as_ref(), peer, &Hello, PATIENCE).await.ok()?;
             if !greeting.is_holder {
@@ -129,7 +129,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the session if its primary has a name for which `is_gone` holds, so that no request waits for that node.
+    /// Ends the session if `is_gone` returns true for its primary's name, so that no request waits for that node.
     pub(super) fn abandon_primary(&self, is_gone: impl FnOnce(&str) -> bool) {
         if let Some((session, primary)) = self.role.primary()
             && self.peers.get(primary).is_some_and(|peer| is_gone(&peer.name))

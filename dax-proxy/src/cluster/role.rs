@@ -14,8 +14,8 @@ use crate::hits_until::HitsUntil;
 /// and on Kubernetes a node serves for ten seconds after it leaves the list. An older list could name a node that has stopped.
 const MEMBERS_VALID_FOR: Duration = Duration::from_secs(3);
 
-/// After a change that came past the primary, a replica stores nothing from the primary for this long. It is twice the time that
-/// the sender waits for all nodes, and the primary answers only when its replicas have carried out what it had queued.
+/// After a change that bypassed the primary, a replica stores no item from the primary for this long. It is twice the time that
+/// the sender waits for all nodes. The primary answers the sender only when the replicas have applied its queued changes.
 const OVERTAKEN_FOR: Duration = Duration::from_secs(2);
 
 /// The caches of this node, as the cluster uses them.
@@ -51,7 +51,7 @@ struct PrimarySession {
     applied: u64,
     /// Whether the primary has answered the join.
     joined: bool,
-    /// Until when an item from the primary may be older than a change that another node has sent.
+    /// Until when an item from the primary may be older than a change that bypassed the primary.
     overtaken_until: Option<Instant>,
 }
 
@@ -70,7 +70,7 @@ impl Role {
         self.hits.allows(now)
     }
 
-    /// This node is the primary, and no replica any more.
+    /// Makes this node the primary, and ends its session as a replica.
     pub(crate) fn become_primary(&self) {
         let mut session = self.session.lock();
         *session = None;
@@ -91,8 +91,8 @@ impl Role {
         Some((ended.id, ended.primary))
     }
 
-    /// Ends this session and its hits. If it is not in force any more, nothing happens: this node may serve hits in
-    /// another one by now.
+    /// Ends the session `id` and its hits. Does nothing if that is not the current session, because this node may already serve
+    /// hits in a newer one.
     pub(crate) fn end_session(&self, id: u64) {
         let mut session = self.session.lock();
         if session.as_ref().is_some_and(|session| session.id == id) {
@@ -144,8 +144,8 @@ impl Role {
         if now < *expires { members.clone() } else { Vec::new() }
     }
 
-    /// Another node sends changes past the primary, whose queue may still have older items for their keys. If this node stored
-    /// one of those and then took over, it would serve it.
+    /// Records a change that bypassed the primary. The primary's queue may still hold older items for the same keys. This node
+    /// must not store those, because it would serve them after a takeover.
     pub(crate) fn overtaken(&self, now: Instant) {
         if let Some(session) = self.session.lock().as_mut() {
             session.overtaken_until = Some(now + OVERTAKEN_FOR);

@@ -1,4 +1,4 @@
-//! What nodes ask each other for the election: whether a replica vouches, which release a peer runs, and who holds a blank lease.
+//! The election's calls between nodes: requests for promises, probes of a peer's release, and the search for a deleted lease's holder.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use super::peer::Peer;
 use super::transport::{PeerError, call};
 use super::{Cluster, PATIENCE};
 
-/// How long the holder waits for a promise. So at most four questions to a replica are under way.
+/// The timeout of a request for a promise. It limits the requests in flight to four for each replica.
 const VOUCH_PATIENCE: Duration = Duration::from_secs(1);
-/// Pause between two questions to a doubted peer.
+/// The pause between two probes of a doubted peer.
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Asks the replicas for their promises while this node holds the lease. It never ends.
+    /// Requests promises from the replicas whenever this node holds the lease. It never returns.
     ///
-    /// A question does not wait for the one before it, so one lost message costs no hits.
+    /// A request does not wait for the previous one, so a single lost message does not interrupt cache hits.
     pub(super) async fn gather_promises(&self) {
         let mut questions = FuturesUnordered::new();
         let mut rounds = interval(ROUND);
@@ -40,7 +40,7 @@ impl Cluster {
         }
     }
 
-    /// Keeps asking the peers that may run 0.3 which release they run. Replicas ask too, because each may become the primary.
+    /// Keeps probing the peers that may run release 0.3. Replicas probe too, because each may become the primary.
     pub(super) async fn probe_doubted(&self) {
         let mut before = Default::default();
         loop {
@@ -63,7 +63,7 @@ impl Cluster {
     /// Whether every peer says that it does not hold the lease, or does not exist.
     pub(super) async fn no_peer_holds(&self) -> bool {
         let answers = self.ask_all(&Hello).await;
-        // One of them may be the next holder, and its name may not resolve by then.
+        // Remember the peers that answered: one may become the next holder, and its name may not resolve by then.
         let answered = self.peers.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
         self.heard_of(answered.map(|(peer, _)| &peer.name));
         self.peers.iter().zip(answers).all(|(peer, answer)| match answer {
@@ -73,7 +73,7 @@ impl Cluster {
         })
     }
 
-    /// A replica vouches only for the holder that it knows. Otherwise a deposed one could keep it from taking over.
+    /// Returns a promise's token, but only to the holder that this replica knows. Otherwise a deposed holder could block a takeover.
     pub(super) fn answer_vouch(&self, vouch: &Vouch) -> Option<u64> {
         let is_known =
             matches!(&*self.view.lock(), View::Other { holder, .. } if *holder == vouch.holder);
@@ -106,7 +106,7 @@ impl Cluster {
         let asked = Instant::now();
         let probe = match call(self.transport.as_ref(), peer, &Hello, PATIENCE).await {
             Ok(Greeting { is_stopping: false, .. }) => Probe::Current,
-            // A name server may have forgotten a replica that runs.
+            // A replica in sync may be running, even if DNS does not resolve its name.
             Err(PeerError::Absent) if !self.sessions.in_sync().0.contains(&peer.name) => {
                 Probe::Absent
             }

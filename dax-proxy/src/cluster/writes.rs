@@ -71,8 +71,8 @@ impl Cluster {
         }
     }
 
-    /// Whether this node executes a write that a replica has forwarded. It does so in a pause too, if it could settle the write.
-    /// Otherwise the replica would end its session and lose its entries.
+    /// Whether this node executes a write that a replica has forwarded. A paused primary does too, if it can settle the write,
+    /// because a refusal makes the replica end its session and lose its entries.
     pub(crate) async fn takes_forwarded(&self) -> bool {
         self.is_holder()
             && matches!(
@@ -201,7 +201,7 @@ impl Cluster {
             self.sessions.publish(change, now);
         }
         match tenure {
-            // A primary that pauses has replicas, and grants them leases again without asking what they have carried out.
+            // A paused primary must wait for its replicas: it later renews their leases without checking what they have applied.
             None if self.sessions.carried_out().await => Settled::Here,
             Some(tenure) if self.sessions.settled(tenure).await => Settled::Everywhere,
             _ => Settled::Unknown,

@@ -87,7 +87,7 @@ impl PeerHandler for PeerRequests {
                 return TableIdentity::Unknown;
             }
             if let Some(view) = proxy.policies.view() {
-                // Otherwise a replica that has found the name to mean another table would be told the old one again.
+                // Confirm first, so that a replica that has noticed a recreated table is not sent the old table again.
                 proxy.tables.confirm(&name, view.received).await;
             }
             match proxy.tables.get(&name, Instant::now()).await {

@@ -72,7 +72,7 @@ impl Proxy {
             .and_then(|decider| decider.check_schema(operation, table).map(|()| decider.view));
         let view = decision
             .map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))?;
-        // Without a known table, the caller gets the store's own answer.
+        // If this node knows no such table, the request goes on, and the caller gets the store's own answer.
         let confirmed = Box::pin(self.tables.confirm(table, view.received)).await;
         if confirmed.is_none() && self.tables.id_of(table).is_some() {
             return Err(unconfirmed().into());
@@ -80,10 +80,10 @@ impl Proxy {
         Ok(())
     }
 
-    /// The ids of the tables to which the rules of `view` apply, by name.
+    /// Returns the ids of the tables `names`, as the store has confirmed them since `view` arrived.
     ///
     /// # Errors
-    /// A table does not exist, or the store does not say which one has its name.
+    /// A table does not exist, or the store does not confirm its id.
     pub(crate) async fn confirm_tables(
         &self,
         view: &View,

@@ -102,7 +102,7 @@ impl Proxy {
         })
     }
 
-    /// Whether this node is the primary of its cluster, or only pauses.
+    /// Whether this node is the primary of its cluster, even a paused one.
     pub(crate) fn is_holder(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_holder())
     }

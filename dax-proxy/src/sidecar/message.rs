@@ -38,7 +38,7 @@ pub(crate) struct Permit {
     pub(crate) snapshot: String,
     /// `None`: the sidecar must pass this request on.
     pub(crate) scope: Option<Scope>,
-    /// The tables for which it holds, by the names in the request. A node of release 0.3 names none.
+    /// The ids of the tables to which the decision applies, by their names in the request. Empty from a node of release 0.3.
     #[serde(default)]
     pub(crate) tables: BTreeMap<String, Uuid>,
 }

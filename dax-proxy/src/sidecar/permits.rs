@@ -1,6 +1,6 @@
 //! A sidecar's cache of the nodes' decisions about reads. It is cleared when the feed reports another snapshot.
 //!
-//! A decision is about the tables whose ids the node has named, and not about earlier or later ones of the same names.
+//! A decision applies only to the table ids that the node sent with it, and not to a recreated table of the same name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,12 +28,12 @@ struct Decisions {
     /// `None` if the feed reports no policy that could limit this sidecar.
     snapshot: Option<String>,
     is_allowed: BTreeMap<Fingerprint, bool>,
-    /// The tables of the reads that are allowed, by name.
+    /// The ids of the tables in the allowed reads, by name.
     ids: BTreeMap<String, TableId>,
 }
 
 impl Decisions {
-    /// The decision with that fingerprint. `None`: there is none for the tables that the sidecar knows under the read's names.
+    /// Returns the cached decision for `fingerprint`; `None` if there is none, or if it allowed the read for other table ids.
     fn get(&self, fingerprint: Fingerprint, read: &Read<'_>, tables: &Tables) -> Option<bool> {
         let is_same =
             |name: &&str| self.ids.get(*name).is_none_or(|id| tables.id_of(name) == Some(*id));

@@ -7,7 +7,7 @@
 //! **Two identities under one name.** While requests that use the old identity are in flight, their fences are on other
 //! keys than those of the new one. Until they have ended, nothing of the new table is stored: [`Table::may_store`].
 //!
-//! **Rules name tables, and entries belong to ids.** [`confirmation`] ties the two together.
+//! **Access rules refer to table names, and cache entries to table ids.** [`confirmation`] checks that the two match.
 
 mod confirmation;
 mod describe;
@@ -136,7 +136,7 @@ struct SlotState {
     previous: Vec<Weak<Table>>,
     /// The table that the store has last named.
     last: Option<TableId>,
-    /// The table that the store itself has last named, and when it was asked. A primary's answer may be older.
+    /// The id that the store itself last returned, and when it was asked. An id from the primary does not count: it may be stale.
     confirmed: Option<(TableId, Instant)>,
     /// How often the name was forgotten. An answer to an earlier question is not kept.
     forgotten: u64,

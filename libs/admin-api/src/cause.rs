@@ -15,7 +15,7 @@ pub enum NodeCause {
     ClockSkew,
     /// The node's storage has failed.
     StorageFailure,
-    /// The node hears leaders that it cannot call.
+    /// The node receives messages from leaders, but cannot call them.
     CutOff,
     /// The node is a member, and has not opened its volume yet.
     Starting,

@@ -36,13 +36,13 @@ pub struct Finding {
     pub what: String,
     /// What to do about it.
     pub remedy: String,
-    /// The remedy as a type. It is [`Action::Other`] from a release that does not report it.
+    /// The machine-readable remedy. It is [`Action::Other`] from a release that does not report it.
     #[serde(default)]
     pub action: Action,
 }
 
 impl Finding {
-    /// The same finding with this action.
+    /// Returns this finding with `action`.
     #[must_use]
     pub fn with(self, action: Action) -> Self {
         Self { action, ..self }
@@ -112,7 +112,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     found
 }
 
-/// The node that was asked has not opened its volume, or is in no cluster.
+/// Returns the finding for a queried node that has not opened its volume, or is in no cluster.
 fn outside(node: &NodeStatus) -> Finding {
     let reason = node.reason.as_deref().unwrap_or("it starts");
     if node.cause == Some(NodeCause::Starting) {

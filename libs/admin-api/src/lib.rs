@@ -157,7 +157,7 @@ pub struct NodeStatus {
     /// The reason for the state, in words. A node that is ready has one if something is wrong nevertheless.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The reason as a type. Absent from a node that is in no cluster, and from a release that does not report it.
+    /// The machine-readable reason. Absent from a node that is in no cluster, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<NodeCause>,
     /// Why the node lets other nodes lead for now, in words.

@@ -108,7 +108,7 @@ async fn post<A: AdminApi, T: DeserializeOwned>(admin: &A, path: &str) -> Result
     admin.request(Method::POST, path, Vec::new()).await
 }
 
-/// Ends the wait of expiry and retention after a jump of the clock. Returns the time that the cluster trusts, in milliseconds since 1970.
+/// Resumes expiry and retention after a clock jump. Returns the time that the cluster now trusts, in milliseconds since 1970.
 pub async fn trust_clock<A: AdminApi>(admin: &A) -> Result<u64, A::Error> {
     let trusted: TrustClockResponse = post(admin, "/v1/trust-clock").await?;
     Ok(trusted.now_millis)

@@ -18,7 +18,7 @@ const CA_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The time for opening a connection.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// The usual time for sending a request with its body, and for each read of the answer.
+/// The default timeout for sending a request with its body, and for each read of the response.
 pub const STEP_TIME: Duration = Duration::from_secs(35);
 /// How often a failed request is repeated.
 const RETRIES: usize = 6;
@@ -115,7 +115,7 @@ pub fn connect(
     connect_with_step_time(place, settings, secret, STEP_TIME)
 }
 
-/// Like [`connect`], with another [`STEP_TIME`]. The HTTP client cannot see the progress of an upload, so a slow line needs a longer one.
+/// Like [`connect`], with a custom [`STEP_TIME`]. The HTTP client cannot see an upload's progress, so a slow link needs more time.
 ///
 /// # Errors
 /// As [`connect`].

@@ -281,7 +281,7 @@ thread_local! {
     static DELAY: std::cell::Cell<std::time::Duration> = const { std::cell::Cell::new(std::time::Duration::ZERO) };
 }
 
-/// Makes every call to a store on this thread take so much longer. For simulations.
+/// Adds `delay` to every call to a store on this thread. For simulations.
 pub fn delay_calls(delay: std::time::Duration) {
     DELAY.set(delay);
 }

@@ -1,4 +1,4 @@
-//! Where this node reaches the others, and where its flags say that they are.
+//! The addresses of the nodes: those that the transport calls, and those that this node's flags give.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use stator_catalog::CatalogState;
 use stator_replication::NodeId;
 use stator_replication::rpc::AddressBook;
 
-/// What a node's flags say about where others reach it.
+/// This node's own address, according to its flags.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnAddress {
     /// The explicitly advertised address.
     pub advertised: Option<String>,
-    /// Its own entry in `--peers`. It may be one that only this machine can use, so it counts only for a node that has joined with it.
+    /// This node's entry in `--peers`. It may work only locally, so it is used only to replace an address in the catalog.
     pub listed: Option<String>,
 }
 
@@ -32,13 +32,13 @@ pub struct Addresses {
     pub listed: BTreeMap<String, String>,
     /// This node's own address, according to its flags.
     pub own: OwnAddress,
-    /// The name of this machine, by which a status names a stranger.
+    /// This machine's host name. The status shows it if peers report this process as a stranger.
     pub host: Option<String>,
 }
 
 impl Addresses {
-    /// Enters each node of the catalog into the book, with its address from there or else from `--peers`. Returns the nodes that
-    /// the book still lacks.
+    /// Updates the address book with each node's address from the catalog, or else from `--peers`. Returns the nodes that still
+    /// have no address.
     pub fn follow(&self, state: &CatalogState) -> Vec<NodeId> {
         let mut lacking = Vec::new();
         for node in state.nodes.values() {

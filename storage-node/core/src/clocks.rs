@@ -19,7 +19,7 @@ use super::obstacle::{Extent, Obstacle};
 /// What this node knows of the clocks.
 #[derive(Debug)]
 pub struct Clocks {
-    /// Whether this node's time has jumped.
+    /// Detects jumps of this node's clock.
     pub watch: ClockWatch,
     state: Mutex<State>,
 }
@@ -36,7 +36,7 @@ struct State {
 }
 
 impl Clocks {
-    /// Begins before the first comparison.
+    /// Returns the state before the first comparison of clocks.
     pub fn new(watch: ClockWatch) -> Self {
         Self { watch, state: Mutex::default() }
     }
@@ -131,7 +131,7 @@ impl Cluster {
         (self.is_alone() || self.clocks.may_delete_by_time()) && self.awaited_clock_jump().is_none()
     }
 
-    /// Returns how far `timestamp` lies in the future; `None` if tolerated differences between clocks explain it.
+    /// Returns how far `timestamp` lies in the future; `None` if that is within the tolerated clock skew.
     pub fn lead_of(&self, timestamp: Hlc) -> Option<Duration> {
         let lead = Duration::from_millis(timestamp.millis().saturating_sub(self.now_millis()));
         (lead > APART_MAX * 2).then_some(lead)

@@ -110,17 +110,17 @@ impl Cluster {
         self.replication.ticker().tick(period)
     }
 
-    /// Returns how many bytes a batch of background work may have, so that it crosses this node's links in time. At most `bytes_max`.
+    /// Returns the size limit for a batch of background work: what this node's links carry in time, at most `bytes_max`.
     pub fn batch_bytes(&self, bytes_max: usize) -> usize {
         self.replication.links().batch_bytes(bytes_max)
     }
 
-    /// Returns `limit` and two round trips to `node`: the time for an answer that takes `limit` on a fast network.
+    /// Returns the timeout for a call to `node`: `limit`, which suits a fast network, plus two round trips.
     pub fn time_for(&self, node: NodeId, limit: Duration) -> Duration {
         limit + self.replication.links().round_trip(node) * 2
     }
 
-    /// Returns the deadline for work that takes `limit` on a fast network, and needs so many round trips between any nodes that answer.
+    /// Returns the deadline that is `limit` from now, plus `round_trips` round trips to the slowest peer that answers.
     pub fn deadline_after(&self, limit: Duration, round_trips: u32) -> Instant {
         let heard = self.other_nodes().filter(|node| !self.reach.is_silent(*node));
         let slowest = heard.map(|node| self.replication.links().round_trip(node)).max();

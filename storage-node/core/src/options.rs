@@ -45,7 +45,7 @@ pub struct Upkeep {
 pub enum AfterClockJump {
     /// Expiry and retention wait until the new time is trusted.
     Wait,
-    /// The node logs a warning and goes by the new time. This is for `dev`, where tests move clocks and laptops sleep.
+    /// The node logs a warning and uses the new time. This is for `dev`, where tests move clocks and laptops sleep.
     Warn,
 }
 

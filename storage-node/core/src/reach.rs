@@ -16,9 +16,9 @@ use crate::strangers::Strangers;
 /// What a router has learned from its calls: who leads each group, and which nodes do not answer.
 #[derive(Debug, Default)]
 pub struct Reach {
-    /// Where the transport reaches other nodes, and what the flags say about that.
+    /// The addresses of the nodes, from the catalog and from the flags.
     pub addresses: Addresses,
-    /// The processes that call under a member's name from elsewhere.
+    /// The processes that use a member's name but do not answer at its address.
     pub strangers: Strangers,
     /// The last node that answered as the leader of a group.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
@@ -29,7 +29,7 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// Begins with these addresses, and knows nothing else.
+    /// Returns the initial state, which has only `addresses`.
     pub fn new(addresses: Addresses) -> Self {
         Self { addresses, ..Self::default() }
     }

@@ -41,7 +41,7 @@ impl Strangers {
         known.iter().filter(|(_, times)| is_lasting(times)).map(|(one, _)| one.clone()).collect()
     }
 
-    /// Returns the address from which a process with an empty volume asks for `name`.
+    /// Returns the address of the latest stranger that has an empty volume and calls as `name`.
     pub fn applicant_for(&self, name: &str) -> Option<String> {
         let known = self.0.lock();
         let asking = known.iter().filter(|(one, _)| one.name == name && one.has_empty_volume);

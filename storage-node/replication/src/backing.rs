@@ -1,7 +1,7 @@
-//! Whether a majority still follows this leader, and what the leader does if not (ADR 0049).
+//! Tracks whether a majority still answers this leader, and silences the leader if not (ADR 0049).
 //!
-//! Followers that hear a leader elect nobody, even if their answers never reach it. Raft cannot step down without a later term. So
-//! such a leader falls silent for long enough that the others can elect a successor, and then tries again.
+//! Followers that hear a leader start no election, even if their responses never reach it. Raft cannot step down without a later
+//! term. So such a leader stops sending for long enough that the others can elect a successor, and then resumes.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(crate) struct Backing {
 /// One period without a majority.
 #[derive(Debug, Clone, Copy)]
 struct Lack {
-    /// When the turns of sending and silence began.
+    /// When the leader began to alternate between sending and silence.
     since: Instant,
     has_spoken_up: bool,
 }
@@ -31,7 +31,7 @@ impl Backing {
         Self { lack: Mutex::new(None), patience: timing.election_timeout_max }
     }
 
-    /// Whether this node leads without a majority. It refuses proposals then, and votes for others.
+    /// Whether this node leads without a majority. It then refuses proposals, and may vote for other candidates.
     pub(crate) fn is_lacking(&self) -> bool {
         self.lack.lock().is_some()
     }
@@ -41,9 +41,9 @@ impl Backing {
         self.lack.lock().is_some_and(|lack| is_silent(lack.since.elapsed(), self.patience))
     }
 
-    /// Ends a silence, because a candidate has called. It may be the only other voter, and unable to win.
+    /// Ends a silence when a candidate calls. That candidate may be the only other voter, and unable to win.
     ///
-    /// This happens only once. A leader that hears no answers would otherwise disturb every election.
+    /// It works once for each loss of the majority. Otherwise a leader that receives no responses would disturb every election.
     pub(crate) fn speak_up(&self) {
         if let Some(lack) = self.lack.lock().as_mut().filter(|lack| !lack.has_spoken_up) {
             *lack = Lack { since: Instant::now(), has_spoken_up: true };
@@ -58,8 +58,8 @@ impl Backing {
     }
 }
 
-/// The first silence lasts two turns of `patience`, and later ones five: followers on a slow network wait for some round trips more,
-/// which this node cannot measure.
+/// Whether a leader is silent after `lacking_for` without a majority. The first silence lasts twice `patience`. Later ones last five
+/// times `patience`, because followers on a slow network wait some extra round trips, which this node cannot measure.
 fn is_silent(lacking_for: Duration, patience: Duration) -> bool {
     let turn = lacking_for.as_millis() / patience.as_millis().max(1);
     turn != 0 && turn % 6 != 3

@@ -188,8 +188,8 @@ pub struct Timing {
     pub heartbeat_interval: Duration,
     /// The shortest time between two candidacies of a node. It grows with the round trip to the other voters.
     pub election_timeout_min: Duration,
-    /// How long a follower keeps a silent leader. Writes resume soon after this time when a leader fails.
-    /// All nodes of a cluster need the same.
+    /// How long a follower waits for a silent leader. Writes resume soon after this time when a leader fails.
+    /// All nodes of a cluster need the same value.
     pub election_timeout_max: Duration,
     /// How long a follower keeps a leader whose port refuses connections. It applies from format level 3 on, and must outlast `lease`.
     /// At every level, a leader refuses proposals after this time and two round trips without a majority.

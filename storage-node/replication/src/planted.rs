@@ -1,11 +1,11 @@
-//! Bugs that a test can plant, to show that a simulation finds them. No program contains them.
+//! Bugs that a test can plant, to show that a simulation finds them. Production builds do not contain them.
 
 /// A bug in how replication treats slow links.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Bug {
-    /// The answer to a heartbeat counts only within the interval of the heartbeats, and the leader never gives up.
+    /// The response to a heartbeat counts only within one heartbeat interval, and the leader never gives up.
     LateAnswersDropped,
-    /// An append has one second, whatever its size.
+    /// An append times out after one second, whatever its size.
     FixedDeadline,
 }
 
@@ -14,7 +14,7 @@ thread_local! {
     static PRESENT: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-/// Plants a bug in all nodes of this thread, or takes it out.
+/// Plants a bug in all nodes of this thread. `None` removes it.
 #[cfg(any(test, feature = "testing"))]
 pub fn set(bug: Option<Bug>) {
     PRESENT.set(bug);

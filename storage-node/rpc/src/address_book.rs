@@ -11,7 +11,7 @@ use super::NodeId;
 
 /// The ids that [`AddressBook::contact`] gives out. No node has one of them.
 const CONTACTS: Range<u64> = (1 << 62)..(1 << 63);
-/// More than the addresses that a node tries at once.
+/// The limit of contact ids. It exceeds the number of addresses that a node tries at once.
 const CONTACTS_MAX: usize = 256;
 
 /// The addresses of nodes as `host:port`. Clones share the entries. Each connect resolves the name again, so that a pod
@@ -27,7 +27,7 @@ pub struct AddressBook {
 struct Entry {
     /// The address according to the catalog or the flags.
     registered: String,
-    /// Where the node has been found instead.
+    /// The address at which the node was found, which overrides `registered`.
     found: Option<String>,
 }
 
@@ -64,7 +64,7 @@ impl AddressBook {
         self.has_streams.load(Ordering::Relaxed)
     }
 
-    /// Registers the address of a node. A new one also replaces that of [`Self::note_found`].
+    /// Registers the address of a node. A changed address also clears the override of [`Self::note_found`].
     pub fn set(&self, node: NodeId, address: impl Into<String>) {
         let (registered, mut addresses) = (address.into(), self.addresses.write());
         if addresses.get(&node).is_none_or(|entry| entry.registered != registered) {
@@ -72,7 +72,7 @@ impl AddressBook {
         }
     }
 
-    /// Calls `node` at `address` from now on, until another address is registered for it.
+    /// Overrides the address of `node`, until a different address is registered for it.
     pub fn note_found(&self, node: NodeId, address: &str) {
         let new = || Entry { registered: address.to_owned(), found: None };
         self.addresses.write().entry(node).or_insert_with(new).found = Some(address.to_owned());
@@ -90,7 +90,7 @@ impl AddressBook {
         self.addresses.read().get(&node).map(|entry| entry.registered.clone())
     }
 
-    /// Returns an id under which whoever is at `address` can be asked questions of [`super::Service::Bootstrap`].
+    /// Returns a placeholder id for calls of [`super::Service::Bootstrap`] to the unknown process at `address`.
     #[must_use]
     pub fn contact(&self, address: &str) -> NodeId {
         let mut addresses = self.addresses.write();

@@ -1,6 +1,6 @@
 //! The measured speed of this node's links to its peers (ADR 0049).
 //!
-//! Timers follow the round trips. Bulk data passes a window for each peer, which keeps the queue in front of a heartbeat short.
+//! Timers adapt to the round-trip times. Each peer has a send window for bulk data, so that heartbeats do not queue for long.
 //! Background work sizes its batches so that they arrive before their deadlines.
 
 use std::collections::BTreeMap;
@@ -13,19 +13,19 @@ use tokio::time::Instant;
 
 use super::{NodeId, Sizer};
 
-/// A message of at most this size is no bulk data: it neither waits for the window nor counts in it.
+/// A message up to this size is not bulk data, and bypasses the send window.
 pub const SMALL_BYTES_MAX: usize = 16 << 10;
-/// Deadlines allow for this rate, half a megabit a second.
+/// The slowest rate that deadlines allow for: 0.5 Mbit/s.
 const BYTES_PER_MILLI_MIN: usize = 64;
-/// Timers follow no longer round trip than this.
+/// The cap on measured round-trip times, and so on the timers that adapt to them.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
-/// The bulk bytes in flight to one peer. The target exceeds the slowest supported round trip, so that the link stays full.
+/// The send window: bulk bytes in flight to one peer. Its target time exceeds the slowest supported round trip, to keep the link full.
 const WINDOW: Sizer =
     Sizer::new(128 << 10, 16 << 20, Duration::from_millis(1_200)).starting_at(1 << 20);
-/// The bytes of one batch of background work. The target leaves time for a retry within the deadline of a request.
+/// The size of one batch of background work. Its target time allows for a retry within the deadline of a request.
 const BATCH: Sizer = Sizer::new(32 << 10, 16 << 20, Duration::from_secs(1));
 
-/// Returns how long `bytes` may take on the slowest link that makes progress.
+/// Returns how long `bytes` take on the slowest supported link.
 #[must_use]
 pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis((bytes / BYTES_PER_MILLI_MIN) as u64)
@@ -62,7 +62,7 @@ struct State {
 pub struct Flight<'a> {
     link: &'a Link,
     bytes: usize,
-    /// All bytes that were in flight when these left, with these.
+    /// The link's bytes in flight when this message was sent, including its own.
     bytes_sharing: usize,
     left_at: Instant,
     has_arrived: bool,
@@ -87,7 +87,7 @@ impl Links {
 
     /// Returns the round trip within which enough of `peers` answer to make a majority with this node.
     ///
-    /// It leaves out peers that have been silent for long, because their last round trip says nothing about the others.
+    /// It ignores peers that have long been silent, because their last sample is stale.
     pub fn round_trip_of_majority(&self, peers: impl IntoIterator<Item = NodeId>) -> Duration {
         let (by_peer, mut count, mut known) = (self.by_peer.lock(), 0_usize, Vec::new());
         for peer in peers {
@@ -124,7 +124,7 @@ impl Default for Link {
 }
 
 impl Link {
-    /// Notes the answer to a small call that the peer answers at once.
+    /// Records a round-trip sample. It must come from a small call that the peer answers at once.
     pub fn note_round_trip(&self, took: Duration) {
         let mut state = self.state.lock();
         let [newest, older, _] = state.round_trips;
@@ -172,7 +172,7 @@ impl Link {
 }
 
 impl Flight<'_> {
-    /// Returns how long these bytes may take, beside the others in flight.
+    /// Returns how long this message may take, given the other bytes in flight.
     #[must_use]
     pub fn time_max(&self) -> Duration {
         transfer_time(self.bytes_sharing.max(self.bytes * 2))

@@ -12,7 +12,7 @@ pub struct Sizer {
 }
 
 impl Sizer {
-    /// Begins at `bytes_max`, and aims at transfers that take `target`.
+    /// Returns a sizer that starts at `bytes_max`, and aims at transfers that take `target`.
     #[must_use]
     pub const fn new(bytes_min: usize, bytes_max: usize, target: Duration) -> Self {
         Self { bytes: bytes_max, bytes_min, bytes_max, target }

@@ -110,7 +110,7 @@ impl NodeOptions {
         self.peers.iter().all(|peer| peer.name == self.name)
     }
 
-    /// What the flags say about the addresses of nodes, with the `book` of the transport.
+    /// Returns the node addresses from the flags, together with the transport's address `book`.
     pub(super) fn addresses(&self, book: AddressBook) -> Addresses {
         let listed = self.peers.iter().map(|peer| (peer.name.clone(), peer.address.clone()));
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();

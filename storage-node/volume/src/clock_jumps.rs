@@ -7,28 +7,28 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A smaller step is followed at once. It equals [`crate::checked_clock::APART_MAX`].
+/// A smaller step is not a jump, and is accepted at once. It equals [`crate::checked_clock::APART_MAX`].
 const STEP_MILLIS_MAX: u64 = 5_000;
 const HOUR_MILLIS: u64 = 60 * 60 * 1_000;
-/// After a larger jump of the running clock, only a person or a peer ends the wait.
+/// If the clock jumps by more than this while the node runs, only `trust-clock` or a peer's confirmation ends the wait.
 const DAY_MILLIS: u64 = 24 * HOUR_MILLIS;
 /// How long the node doubts a new time that nobody confirms.
 const DOUBT_FOR: Duration = Duration::from_millis(HOUR_MILLIS);
 
-/// A step of the wall clock forward.
+/// A forward step of the wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Jump {
-    /// The steady time just before it, in milliseconds since 1970.
+    /// The steady time just before the jump, in milliseconds since 1970.
     pub from_millis: u64,
     /// How far it has taken the wall clock ahead of the steady time.
     pub by_millis: u64,
 }
 
 impl Jump {
-    /// Joins this jump with an `earlier` one whose time the steady time has not reached yet.
+    /// Merges this jump with an `earlier` one, if the steady time has not yet reached the time that the earlier one jumped to.
     ///
-    /// Timestamps from the earlier jump may still lie in the future, and nothing else may have recorded when that began.
+    /// Timestamps from the earlier jump may still lie in the future, and this may be the only record of when it happened.
     fn after(self, earlier: Option<Self>) -> Self {
         let end = |jump: Self| jump.from_millis.saturating_add(jump.by_millis);
         match earlier {
@@ -57,14 +57,14 @@ pub struct ClockRecord {
     pub steady_millis: u64,
     /// `Some` while the wall clock is ahead of the steady time.
     pub wait: Option<Wait>,
-    /// The last jump, also one that has been trusted or corrected since.
+    /// The last jump, even if it has since been trusted or corrected.
     pub last_jump: Option<Jump>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Steady,
-    /// The steady time is kept for a while, so that a clock that comes back makes no jump.
+    /// The wall clock is behind. The steady time is kept for a while, so that correcting the clock does not count as a jump.
     Behind {
         since: Duration,
     },
@@ -86,9 +86,9 @@ pub struct ClockJumps {
 }
 
 impl ClockJumps {
-    /// Begins with the wall clock at `wall_millis`, and the record of the previous process.
+    /// Starts with the wall clock at `wall_millis`, and the record of the previous process.
     ///
-    /// A node cannot tell how long it was stopped. So it takes only more than an hour for a jump, and doubts that for an hour.
+    /// A node cannot tell downtime from a jump. So only a gap of over an hour counts as a jump, and the node doubts it for an hour.
     #[must_use]
     pub fn start(wall_millis: u64, record: Option<ClockRecord>) -> Self {
         let (since, last_jump) = (Duration::ZERO, record.and_then(|record| record.last_jump));
@@ -112,7 +112,7 @@ impl ClockJumps {
         jumps
     }
 
-    /// Takes a reading of both clocks.
+    /// Updates the state from a reading of both clocks.
     pub fn look(&mut self, wall_millis: u64, uptime: Duration) {
         let steady_millis = self.steady_millis(uptime);
         let by_millis = wall_millis.saturating_sub(steady_millis);
@@ -148,7 +148,7 @@ impl ClockJumps {
         }
     }
 
-    /// Takes a reading of the wall clock for the right time.
+    /// Accepts `wall_millis` as the correct time, which ends any wait.
     pub fn trust(&mut self, wall_millis: u64, uptime: Duration) {
         (self.anchor_millis, self.anchored_at, self.state) = (wall_millis, uptime, State::Steady);
     }
@@ -175,7 +175,7 @@ impl ClockJumps {
         }
     }
 
-    /// Returns what the next process has to know.
+    /// Returns the state to persist for the next start.
     #[must_use]
     pub fn record(&self, uptime: Duration) -> ClockRecord {
         let wait = self.ahead().map(|(_, wait)| wait);
@@ -191,7 +191,7 @@ mod tests {
     const MINUTE: u64 = 60_000;
     const YEAR: u64 = 365 * DAY_MILLIS;
 
-    /// Looks after `elapsed` milliseconds, when the wall clock is `off` milliseconds ahead.
+    /// Returns the wait after `elapsed` milliseconds, with the wall clock `off` milliseconds ahead.
     fn wait(jumps: &mut ClockJumps, elapsed: u64, off: i64) -> Option<Wait> {
         jumps.look((NOW + elapsed).saturating_add_signed(off), Duration::from_millis(elapsed));
         jumps.ahead().map(|(_, wait)| wait)

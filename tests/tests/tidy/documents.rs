@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::markdown::{anchors, links, prose};
 use crate::{files, root};
 
-/// For each page of the user's part of the manual. A longer page has more than one subject.
+/// The word limit for a page of the user manual. A longer page has more than one subject.
 const PAGE_WORDS_MAX: usize = 1_500;
 const USER_PART: [&str; 6] = [
     "README.md",
@@ -108,7 +108,7 @@ fn every_decision_has_a_status() {
     );
 }
 
-/// Counts the words of a page. The marks of tables, lists and pictures are no words.
+/// Counts the words of a page. The markup of tables, lists and diagrams does not count.
 fn words(text: &str) -> usize {
     text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count()
 }

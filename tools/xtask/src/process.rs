@@ -137,7 +137,7 @@ pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
     command
 }
 
-/// Returns the packages to which the release profile gives a level of optimisation of their own.
+/// Returns the packages whose optimisation level the release profile overrides.
 fn with_own_level() -> impl Iterator<Item = &'static str> {
     let manifest = include_str!("../../../Cargo.toml");
     manifest.lines().filter_map(|line| Some(line.split_once(".opt-level = ")?.0))

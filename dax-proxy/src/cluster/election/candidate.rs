@@ -1,6 +1,6 @@
-//! When a node reads the lease, and when it may write it.
+//! Decides when a node reads the lease, and when it may write it.
 //!
-//! A write names the version that the node knows, so a decision on old knowledge is safe: its write fails.
+//! Every write is a compare-and-swap on the lease's version. So a decision based on a stale read is safe: its write fails.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use super::{
     ROUND, Roster, TENURE, Term, Wish,
 };
 
-/// A replica that the holder has not asked for this long reads the lease, so that it knows the version when its promise expires.
+/// A replica reads the lease after this long without a request for a promise, to have the current version ready for a takeover.
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 
-/// Replicas serve hits under leases that outlive the primary's process, so every new primary waits. The name in the election
-/// contains the number of the process, so a restarted node does not take the lease for its own.
+/// Every new primary waits before it serves, because the replicas' session leases outlive the old primary's process. A candidate's
+/// identity includes its process id, so a restarted node does not mistake its previous process's lease for its own.
 const RULES: Rules = Rules {
     tenure: TENURE,
     wait_if_released: LEASES_OVER,
@@ -29,12 +29,12 @@ const RULES: Rules = Rules {
 /// What a node does next about the lease.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing: another node holds it.
+    /// Do nothing: another node holds the lease.
     Rest,
-    /// Nothing: this node holds it, and it has the roster of the wish.
+    /// Do nothing: this node holds the lease, no renewal is due, and the roster is up to date.
     Keep,
     Read,
-    /// Create a blank lease. A missing one has no version, so nobody could tell whether it was held and deleted again meanwhile.
+    /// Create a blank lease, to get a version. Without one, a node cannot tell if the lease was held and deleted between two reads.
     Create,
     Write(Attempt),
 }
@@ -47,11 +47,11 @@ pub(crate) struct Attempt {
     pub(crate) version: String,
     /// Whether no other node has held the lease since this one did.
     pub(crate) is_renewal: bool,
-    /// Whether this node has carried out every acknowledged write.
+    /// Whether this node has applied every acknowledged write.
     pub(crate) is_in_sync: bool,
 }
 
-/// One process in the election.
+/// The election state of one process.
 #[derive(Debug)]
 pub(crate) struct Candidate {
     me: String,
@@ -70,9 +70,9 @@ pub(crate) struct Candidate {
     renewed: Option<Instant>,
     /// Whether a write has succeeded, and no read has shown another holder since.
     holds: bool,
-    /// The same for a write that was sent.
+    /// Whether a write was sent, whatever its outcome, and no read has shown another holder since.
     may_hold: bool,
-    /// The version of a blank lease, and when all peers had said that they hold no earlier one.
+    /// The version of a blank lease, and when all peers had confirmed that they do not hold a deleted predecessor of it.
     vacancy: Option<(String, Instant)>,
 }
 
@@ -95,7 +95,7 @@ impl Candidate {
         }
     }
 
-    /// Decides the next step. Without `stands` the node only reads.
+    /// Returns the next step. If `stands` is false, the node is not standing for election, and only reads.
     ///
     /// The caller reports a successful call by [`Self::read`] or [`Self::written`]. After any other outcome the next step is a read.
     pub(crate) fn next(&mut self, wish: &Wish, stands: bool, now: Instant) -> Step {
@@ -125,7 +125,7 @@ impl Candidate {
     /// Records a read that was sent at `sent`. A missing lease is a blank record without a version.
     pub(crate) fn read(&mut self, record: LeaseRecord, version: Option<String>, sent: Instant) {
         if !self.is_mine(&record) {
-            // This goes for a deleted lease too: a replica may have taken it over just before.
+            // This includes a deleted lease: a replica may have taken it over just before the deletion.
             self.election.resign();
             (self.holds, self.may_hold) = (false, false);
         }
@@ -134,7 +134,7 @@ impl Candidate {
         (self.known, self.read_at) = (version.map(|version| (record, version)), Some(sent));
     }
 
-    /// Records that a write, which was sent at `sent`, has made `version`. Returns until when this node holds the lease.
+    /// Records a successful write that was sent at `sent` and produced `version`. Returns until when this node holds the lease.
     pub(crate) fn written(
         &mut self,
         record: LeaseRecord,
@@ -146,7 +146,7 @@ impl Candidate {
         self.election.written(sent)
     }
 
-    /// The next step towards giving the lease back; [`Step::Rest`] when nothing is left to do. The node must not serve any more.
+    /// Returns the next step in releasing the lease; [`Step::Rest`] when done. The node must have stopped serving.
     pub(crate) fn release(&mut self) -> Step {
         (self.holds, self.renewed) = (false, None);
         if !self.may_hold {
@@ -156,7 +156,7 @@ impl Candidate {
             return Step::Read;
         };
         (record.holder, record.process) = (String::new(), None);
-        // The next process of this name may be of another release.
+        // This node may restart with release 0.3.
         record.roster.doubted.insert(self.me.clone());
         Step::Write(Attempt { record, version, is_renewal: false, is_in_sync: false })
     }
@@ -171,23 +171,23 @@ impl Candidate {
         self.holds
     }
 
-    /// Whether this process may serve as the primary, now or when the answer to a write arrives.
+    /// Whether this process may be the holder. That includes a write whose response has not arrived yet.
     pub(crate) fn may_hold(&self) -> bool {
         self.may_hold
     }
 
-    /// Whether the lease is blank, and the peers have not all said yet that they do not hold it.
+    /// Whether the lease is blank, and the peers have yet to confirm that none of them holds a deleted predecessor of it.
     pub(crate) fn needs_vacancy(&self) -> bool {
         let is_blank = self.known.as_ref().is_some_and(|(record, _)| record.term == Term::Blank);
         is_blank && self.vacancy.is_none()
     }
 
-    /// Records that no peer holds a lease, as they have said after the last read.
+    /// Records that all peers have confirmed, since the last read, that they hold no lease.
     pub(crate) fn found_vacant(&mut self, now: Instant) {
         self.vacancy = self.known.as_ref().map(|(_, version)| (version.clone(), now));
     }
 
-    /// When the round after the one that `began` is due. The holder does not pause after a slow round.
+    /// Returns when the next round is due. The holder counts from `began`, the start of the last round, so a slow round adds no wait.
     pub(crate) fn next_round(&self, began: Instant, now: Instant) -> Instant {
         let due = if self.holds { began + ROUND } else { now + ROUND };
         self.promise.running_since(now).map_or(due, |given| due.min(given + PROMISE))
@@ -210,7 +210,7 @@ impl Candidate {
         self.election.decide(Some(Lease { version, holder: &holder, duration }), now)
     }
 
-    /// Whether nobody serves under the lease, although it has not run out.
+    /// Whether this node may take the lease before it expires, because no other node can still be serving under it.
     fn may_take_early(&mut self, record: &LeaseRecord, now: Instant) -> bool {
         match record.term {
             Term::Blank => {
@@ -225,7 +225,8 @@ impl Candidate {
         }
     }
 
-    /// A replica reads once when the holder falls silent. With a slow API server, a second read would delay its takeover.
+    /// Whether to read the lease now. When the holder falls silent, a replica reads only once while its promise is valid: with a
+    /// slow API server, a second read would delay the takeover.
     fn is_read_due(&self, now: Instant) -> bool {
         let (Some(given), Some(read_at)) = (self.promise.running_since(now), self.read_at) else {
             return true;
@@ -240,7 +241,7 @@ impl Candidate {
         wish: &Wish,
         decision: Decision,
     ) -> Attempt {
-        // If the answer to a takeover was lost, the lease is this node's, but the node begins like any new primary.
+        // If the response to a takeover was lost, this node already holds the lease, but must still start as a new primary.
         let is_renewal = decision == Decision::Renew && self.holds;
         let roster = if is_renewal {
             wish.roster.clone()
@@ -263,7 +264,7 @@ impl Candidate {
         }
     }
 
-    /// An earlier release does not say which nodes run, so after it every peer is doubted.
+    /// Returns the peers that a new holder doubts. Earlier releases keep no such list, so after one of them it doubts every peer.
     fn inherited_doubts(&self, before: &LeaseRecord) -> BTreeSet<String> {
         match before.term {
             Term::Blank => BTreeSet::new(),
@@ -273,7 +274,7 @@ impl Candidate {
     }
 }
 
-/// The name of a process in the election. Names of peers have no spaces.
+/// Returns the identity of a process in the election. It is unambiguous, because peer names have no spaces.
 fn identity(name: &str, process: Option<u64>) -> String {
     process.map_or_else(|| name.to_owned(), |process| format!("{name} {process}"))
 }

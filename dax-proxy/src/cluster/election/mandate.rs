@@ -1,4 +1,4 @@
-//! Until when no other node can have taken the lease early: neither a voucher, nor a node of release 0.3.
+//! Tracks how long the holder may serve: until a voucher or a node of release 0.3 could take over before the lease expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,28 +8,28 @@ use tokio::time::Instant;
 use super::super::primary::LEASE;
 use super::{CAUTIOUS_RENEW_EVERY, CAUTIOUS_TENURE, RELIED_ON, RENEW_EVERY, Roster, Voucher};
 
-/// A voucher leaves the list when less than this is left of its promise. It has missed two questions by then, and a fast API
-/// server has the new list before the holder must pause.
+/// The holder removes a voucher from the lease when its promise has less than this time left. The voucher has missed two
+/// requests by then, and a fast API server stores the new list before the holder must pause.
 const UNLISTED_BELOW: Duration = Duration::from_millis(700);
-/// No successor of a stopping node takes the lease for this long after its goodbye. The node waits half a second for its goodbye
-/// to arrive, and the successor watches the lease for two seconds.
+/// After a node's goodbye, its next process cannot take the lease for this long. The old process waits at most 0.5 s for the
+/// goodbye to arrive, and the next one must watch the lease for 2 s.
 const HARMLESS_AFTER_GOODBYE: Duration = Duration::from_millis(1_400);
-/// A doubt ends when the peer's name has not resolved for this long. A replaced pod is back sooner, and name servers have
-/// forgotten by then that it was away.
+/// A peer is no longer doubted when its name has not resolved for this long. A replaced pod returns sooner, and negative DNS
+/// caches have expired by then.
 const ABSENT_FOR: Duration = Duration::from_secs(60);
 
-/// What the holder wants the lease to say.
+/// The roster that the holder wants in the lease, and its renewal interval.
 #[derive(Clone, Debug)]
 pub(crate) struct Wish {
     pub(crate) roster: Roster,
-    /// How often it writes the lease even if nothing changes.
+    /// How often the holder writes the lease even if the roster is unchanged.
     pub(crate) renew_every: Duration,
 }
 
 /// The result of asking a peer which release it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// It follows the rules of this module, and is not stopping.
+    /// The peer follows the current election rules, and is not stopping.
     Current,
     /// Its name does not resolve.
     Absent,
@@ -37,25 +37,26 @@ pub(crate) enum Probe {
     Unclear,
 }
 
-/// What limits the holder of the lease beside its tenure. Names must be those of peers, which bounds the maps.
+/// The limits that promises and doubted peers put on the holder's tenure. Callers pass only names of peers, which bounds the maps.
 #[derive(Debug, Default)]
 pub(crate) struct Mandate {
     /// When the last successful write was sent.
     renewed: Option<Instant>,
     /// The newest promise of each replica: its token, and until when the holder may rely on it.
     promises: BTreeMap<String, (u64, Instant)>,
-    /// Every voucher that the lease may list, with the end of its promise. A write counts from before it is sent, and the list
-    /// before it until it has succeeded.
+    /// Every voucher that the lease may list, with the expiry of its promise. A voucher enters before the write that adds it is
+    /// sent, and leaves only after the write that removes it has succeeded.
     bound: BTreeMap<Voucher, Instant>,
     /// The peers that may run release 0.3.
     doubts: BTreeMap<String, Doubt>,
-    /// Outlasts the doubts until the next write: a doubted node may have taken the lease before it was replaced.
+    /// Set while the holder is cautious. It stays until the first write after the last doubt has ended, because a doubted node
+    /// may have taken the lease before it was replaced.
     caution: Option<Caution>,
 }
 
 #[derive(Debug)]
 struct Doubt {
-    /// An answer to an earlier question may come from the process before the doubted one.
+    /// When the doubt began. Earlier probes are ignored, because the peer's previous process may have answered them.
     raised: Instant,
     /// When the peer's name last resolved.
     present: Instant,
@@ -63,7 +64,7 @@ struct Doubt {
 
 #[derive(Clone, Copy, Debug)]
 struct Caution {
-    /// No doubted node takes the lease before this, however old it is.
+    /// No doubted node takes the lease before this time, however long ago the last renewal was.
     harmless_until: Instant,
     /// When a doubt last began or ended.
     changed: Instant,
@@ -79,7 +80,7 @@ impl Mandate {
         self.bound.values().copied().chain(cautious).min()
     }
 
-    /// Records a promise that the holder asked for at `asked`.
+    /// Records a promise. `asked` is when the holder sent the request for it.
     pub(crate) fn vouched(&mut self, voucher: Voucher, asked: Instant) {
         let until = asked + RELIED_ON;
         if let Some(bound) = self.bound.get_mut(&voucher) {
@@ -95,13 +96,13 @@ impl Mandate {
         self.bound.keys().any(|voucher| voucher.name == name)
     }
 
-    /// Returns what the lease should say with these replicas in sync. Its vouchers limit the holder from now on.
+    /// Returns the roster to write, given the replicas in sync. The promises of its vouchers limit the holder from now on.
     pub(crate) fn wish(&mut self, in_sync: Vec<String>, now: Instant) -> Wish {
         let mut vouchers = BTreeSet::new();
         for name in &in_sync {
             let Some(&(token, until)) = self.promises.get(name) else { continue };
             let voucher = Voucher { name: name.clone(), token };
-            // The promise of a new voucher must outlast the leases that replicas were granted without regard to it.
+            // A new voucher's promise must outlast the session leases granted so far, because it did not limit those.
             let needed = if self.bound.contains_key(&voucher) { UNLISTED_BELOW } else { LEASE };
             if until >= now + needed {
                 self.bound.insert(voucher.clone(), until);
@@ -133,12 +134,12 @@ impl Mandate {
         self.raise(name, now, now);
     }
 
-    /// Records that a peer stops. In a rollback, the next process of its name is of release 0.3.
+    /// Doubts a peer that is stopping, because after a downgrade its next process runs release 0.3.
     pub(crate) fn doubt_successor(&mut self, name: &str, now: Instant) {
         self.raise(name, now + HARMLESS_AFTER_GOODBYE, now);
     }
 
-    /// Records the result of a question that was sent at `asked`.
+    /// Records the result of a probe that was sent at `asked`.
     pub(crate) fn probed(&mut self, name: &str, probe: Probe, asked: Instant, now: Instant) {
         let Some(doubt) = self.doubts.get_mut(name).filter(|doubt| doubt.raised < asked) else {
             return;

@@ -7,11 +7,11 @@ use super::PROMISE;
 /// What this process has promised to the holder of the lease.
 #[derive(Debug)]
 pub(super) struct Promise {
-    /// The number under which it promises.
+    /// The token that this process sends with its promises.
     token: u64,
-    /// When it last did.
+    /// When this process last made a promise.
     given: Option<Instant>,
-    /// The number with which it has last tried to take over. That write may land at any time, so the number never vouches again.
+    /// The token of the last takeover attempt. That write may still take effect, so no further promise may use this token.
     spent: Option<u64>,
 }
 
@@ -27,12 +27,12 @@ impl Promise {
         self.token
     }
 
-    /// When the promise was last given, if it still runs.
+    /// Returns when the last promise was made; `None` if there is none, or it has expired.
     pub(super) fn running_since(&self, now: Instant) -> Option<Instant> {
         self.given.filter(|given| now < *given + PROMISE)
     }
 
-    /// Whether this process may take a lease that lists it under the token `listed`. After `true` it never vouches under it again.
+    /// Whether this process may take over a lease that lists it with the token `listed`. If so, later promises use a new token.
     pub(super) fn redeem(&mut self, listed: u64, now: Instant) -> bool {
         if listed == self.token && self.running_since(now).is_none() {
             *self = Self { token: listed.wrapping_add(1), given: None, spent: Some(listed) };

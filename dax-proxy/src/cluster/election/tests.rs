@@ -33,7 +33,7 @@ fn step(candidate: &mut Candidate, millis: u64) -> Step {
     candidate.next(&Mandate::default().wish(Vec::new(), at(millis)), true, at(millis))
 }
 
-/// Lets the candidate read an unchanging lease from `from` on. Returns when it writes, and what.
+/// Has the candidate read an unchanging lease from the time `from` on. Returns the time and the content of its first write.
 fn takes(candidate: &mut Candidate, record: &LeaseRecord, from: u64) -> (u64, Attempt) {
     let attempt = (from..from + 20_000).step_by(50).find_map(|millis| {
         candidate.read(record.clone(), Some("1".to_owned()), at(millis));
@@ -51,7 +51,7 @@ fn a_listed_replica_takes_over_when_its_promise_has_expired() {
     assert_eq!(listed.vouch(at(100)), 7);
     let (millis, attempt) = takes(&mut listed, &lease(Term::Long), 100);
     assert_eq!((millis, attempt.is_in_sync, attempt.record.transitions), (1_600, true, 4));
-    // The write may still land, so the old holder must not get the promise that it waits for.
+    // The takeover may still take effect, so the old holder must not get another promise with the listed token.
     assert_ne!(listed.vouch(at(1_700)), 7);
     assert_eq!(takes(&mut listed, &lease(Term::Long), 1_700).0, 1_700, "it may try again");
 }
@@ -63,7 +63,7 @@ fn a_restarted_replica_and_a_restarted_holder_wait_out_the_lease() {
     assert_eq!(takes(&mut b(8), &own_name, 0).0, 15_000);
 }
 
-/// Such a release writes back the vouchers and the process of an earlier holder.
+/// Earlier releases preserve the vouchers and the process id of a previous holder, so those fields are stale.
 #[test]
 fn a_lease_of_an_earlier_release_has_its_own_time_and_leaves_every_peer_doubted() {
     for (term, wait) in [(Term::Brief, 1_500), (Term::Former, 2_000)] {

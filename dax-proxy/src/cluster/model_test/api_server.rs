@@ -1,4 +1,4 @@
-//! The API server that keeps the lease. It may be slow or stall, and it executes writes whose senders have given up.
+//! A simulated API server that stores the lease. It may be slow or stall, and it executes writes whose senders have timed out.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +22,7 @@ struct State {
     lease: Option<LeaseRecord>,
     /// The version of the lease. It never repeats, also after a deletion.
     writes: u64,
-    /// What each call takes beside its way.
+    /// The latency of each call, in addition to the network delay.
     latency: Duration,
     /// No call is executed before this.
     stalled_until: Option<Instant>,
@@ -46,7 +46,7 @@ impl ApiServer {
         self.0.lock().stalled_until = Some(Instant::now() + lasts);
     }
 
-    /// Deletes the lease. `is_replaced`: the operator makes a blank one.
+    /// Deletes the lease. If `is_replaced`, the operator creates a blank one.
     pub(super) fn delete(&self, is_replaced: bool) {
         let mut state = self.0.lock();
         state.lease = is_replaced.then(LeaseRecord::default);
@@ -61,7 +61,7 @@ impl State {
 }
 
 impl Link {
-    /// Delays a message to the API server or back. An error: it is lost.
+    /// Delays a message to or from the API server. Returns an error if the message is lost.
     async fn to_lease(&self) -> Result<(), LeaseError> {
         let random = &self.network.random;
         let latency = self.network.api.0.lock().latency;
@@ -74,7 +74,7 @@ impl Link {
         Err(LeaseError("lost".to_owned()))
     }
 
-    /// Has the API server execute a call. A caller that stops waiting does not take it back.
+    /// Executes a call on the API server. The call takes effect even if the caller stops waiting.
     async fn execute<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut State) -> T + Send + 'static,

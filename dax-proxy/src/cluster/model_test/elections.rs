@@ -1,4 +1,4 @@
-//! The election with a slow API server, with faults at its worst moments, and beside release 0.3.
+//! Tests the election with a slow API server, with faults at the worst moments, and with nodes of release 0.3.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::answer::CacheOutcome;
 
 const SECOND: Duration = Duration::from_secs(1);
 const STEP: Duration = Duration::from_millis(100);
-/// To the others this is also a process that is paused. But its clients still reach it, which is harder.
+/// Isolates a node from its peers and the lease. To the peers it looks paused, but clients still reach it: the harder case.
 const ALONE: Fault = Fault { peers: Some(Cut::Hangs), lease: true };
 
 impl World {
@@ -32,7 +32,7 @@ impl World {
         steps
     }
 
-    /// Counts the steps, of so many, at which some node serves no hits.
+    /// Runs `steps` steps, and counts those at which some node serves no hits.
     async fn steps_without_hits(&self, steps: usize) -> usize {
         let mut without = 0;
         for _ in 0..steps {
@@ -140,7 +140,7 @@ fn a_single_node_does_not_wait_out_its_lease_after_a_clean_stop() {
     assert!(steps <= 20, "{steps}");
 }
 
-/// The lease still names the old primary when that ends the sessions. A replica that tried to join it again would drop its entries.
+/// The lease still names the old primary when it ends its sessions. A replica that tried to rejoin it would drop its entries.
 #[test]
 fn a_replica_keeps_its_entries_when_the_primary_hands_over() {
     for latency in [Duration::ZERO, SECOND] {
@@ -190,7 +190,7 @@ fn a_primary_that_is_cut_off_stops_before_a_replica_takes_over() {
     });
 }
 
-/// Both write the lease during the stall, and give up. Either write may land first when it ends.
+/// Both nodes write the lease during the stall, and time out. Either write may take effect first when the stall ends.
 #[test]
 fn a_replica_that_is_cut_off_in_a_stall_and_its_primary_never_both_serve() {
     check(Release::CURRENT, &[Mistake::SilenceVouches], async |world| {
@@ -266,7 +266,7 @@ fn a_node_of_release_0_3_that_is_cut_off_does_not_take_over_from_a_primary_that_
     });
 }
 
-/// A rollback: the network does not let the new pod through yet.
+/// A downgrade, in which the network does not let the new pod through yet.
 #[test]
 fn a_node_that_comes_back_as_release_0_3_does_not_take_over_from_a_primary_that_serves() {
     check(Release::CURRENT, &[Mistake::EveryPeerIsCurrent], async |world| {

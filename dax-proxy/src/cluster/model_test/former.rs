@@ -1,7 +1,7 @@
-//! The election of release 0.3, for nodes beside those of today. Sessions and writes have the same rules in both.
+//! The election of release 0.3, for clusters of mixed releases. Sessions and writes follow the same rules in both releases.
 //!
-//! Such a node asks for no promises, and takes a lease of today after two seconds. It writes back the annotations that it does not
-//! know. [`super::network`] refuses the calls that it does not know.
+//! A node of 0.3 requests no promises, and takes a lease of the current release after two seconds. It preserves the annotations
+//! that it does not know. [`super::network`] refuses the calls that 0.3 does not support.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -37,7 +37,7 @@ impl World {
     }
 
     /// Waits until all nodes serve the first version of [`KEY`] from their caches, and the lease lists both replicas.
-    /// Returns the primary and the others.
+    /// Returns the primary and the replicas.
     pub(super) async fn all_hold_the_first(
         &self,
     ) -> Result<(&'static str, [&'static str; 2]), String> {

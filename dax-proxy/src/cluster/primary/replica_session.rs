@@ -156,7 +156,7 @@ impl ReplicaSession {
             return None;
         }
         let granted = until.map_or(LEASE, |until| LEASE.min(until.saturating_duration_since(now)));
-        // However short the lease is: otherwise the first change in a pause of the primary would expel every replica.
+        // Assume a full lease even if a shorter one was granted. Otherwise the first change in a pause would expel every replica.
         lease.end = lease.end.max(now + LEASE);
         Some(granted)
     }

@@ -1,7 +1,7 @@
-//! Whether a name still means the table whose entries the caches hold.
+//! Confirms that a name still refers to the table whose entries the caches hold.
 //!
-//! Access rules are found by name. If a table is deleted and made again, the rules of the new one must not open the entries of the
-//! old one. So rules apply to a table only if the store has named its id after the rules arrived.
+//! Access rules are looked up by name. If a table is recreated, the new table's rules must not grant access to the old table's
+//! entries. So rules apply to a table only if the store has returned its id after the rules arrived.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use super::{Slot, Table, Tables};
 use crate::cache::TableId;
 
 impl Tables {
-    /// Whether the store has named the known table of that name, when it was asked at `since` or later.
+    /// Whether the store has confirmed the cached table `name` in a request sent at `since` or later.
     pub(crate) fn is_confirmed(&self, name: &str, since: Instant) -> bool {
         self.names.read().get(name).is_some_and(|slot| slot.confirmed_table(since).is_some())
     }
 
-    /// The table that has had that name at `since` or later. It asks the store if necessary, and forgets an earlier table.
+    /// Returns the table that had `name` at `since` or later. Asks the store if necessary, and forgets an earlier table of that name.
     ///
-    /// `None`: there is no such table, or the store does not say.
+    /// `None`: there is no such table, or the store does not answer.
     pub(crate) async fn confirm(
         self: &Arc<Self>,
         name: &str,
@@ -26,7 +26,7 @@ impl Tables {
     ) -> Option<Arc<Table>> {
         self.get(name, Instant::now()).await.ok()?;
         let slot = self.slot(name);
-        // A refresh may hold the lock for as long as the store is away, and hits must not wait for it.
+        // Check before locking: a refresh may hold the lock throughout an outage of the store, and hits must not wait for it.
         if let Some(table) = slot.confirmed_table(since) {
             return Some(table);
         }
@@ -42,7 +42,7 @@ impl Tables {
         self.get_with_id(name, described.ok()?.id).await
     }
 
-    /// The table of that name, if it has that id. A known table with another id is forgotten first.
+    /// Returns the table `name` if it has that `id`. A cached table with another id is forgotten first.
     pub(crate) async fn get_with_id(
         self: &Arc<Self>,
         name: &str,

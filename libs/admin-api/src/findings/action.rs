@@ -1,8 +1,8 @@
-//! The remedy of a finding, for programs.
+//! The machine-readable remedy of a finding.
 
 use serde::{Deserialize, Serialize};
 
-/// What an administrator does about a finding. The text of the remedy has the conditions, such as that a volume is really lost.
+/// What an administrator does about a finding. The remedy's text states the preconditions, such as that a volume is really lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase")]
 pub enum Action {

@@ -20,7 +20,7 @@ fn has_lost_data(node: &NodeStatus) -> bool {
         || node.rollback == Some(Rollback::Outdated)
 }
 
-/// Returns the voters for which `is_out` holds, of those leaderless groups that have no majority without them.
+/// Returns the voters that match `is_out`, from each leaderless group that has no quorum without them.
 fn missing_majority(cluster: &ClusterStatus, is_out: fn(&NodeStatus) -> bool) -> Vec<&NodeStatus> {
     let mut needed = BTreeMap::new();
     for group in cluster.groups.iter().filter(|group| group.leader.is_none()) {

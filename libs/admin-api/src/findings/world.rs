@@ -6,7 +6,7 @@ use super::{Action, Commands, Finding, Severity};
 use crate::text::{counted, shell_word};
 use crate::{ClusterStatus, NodeCause, NodeState, Stranger};
 
-/// The node that was asked hears its leaders and reaches no peer. Its view of nodes and groups then says nothing about them.
+/// Returns a finding if the queried node hears its leaders but reaches no peer. Its view of nodes and groups is then unreliable.
 pub(super) fn of_cut_off(cluster: &ClusterStatus) -> Option<Finding> {
     let mut reached = cluster.nodes.iter().filter(|node| node.state != NodeState::Unreachable);
     let (Some(asked), None) = (reached.next(), reached.next()) else { return None };
@@ -21,7 +21,7 @@ pub(super) fn of_cut_off(cluster: &ClusterStatus) -> Option<Finding> {
     })
 }
 
-/// A stop of more than a week is less likely than a wrong clock.
+/// The longest plausible downtime. A larger jump more likely comes from a wrong clock.
 const USUAL_STOP_SECONDS_MAX: u64 = 7 * 86_400;
 
 pub(super) fn of_clocks(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
@@ -65,7 +65,7 @@ pub(super) fn of_clocks(cluster: &ClusterStatus, commands: &Commands) -> Vec<Fin
     found
 }
 
-/// Returns a length of time in the largest unit that has at least two.
+/// Formats a duration in the largest unit that gives a count of at least two.
 fn period(seconds: u64) -> String {
     let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
     let fitting = units.into_iter().find(|(length, _)| seconds >= 2 * length);

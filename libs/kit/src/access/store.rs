@@ -83,10 +83,10 @@ struct File {
     unknown: Unknown,
 }
 
-/// The members of an object that the format does not have.
+/// The unknown members of a JSON object.
 type Unknown = std::collections::BTreeMap<String, serde::de::IgnoredAny>;
 
-/// Parts of a member's name, in lower case, which suggest that its author wanted to end the key.
+/// Lower-case substrings of a member's name which suggest that the member is meant to expire or disable the key.
 const ENDINGS: [&str; 12] = [
     "expir",
     "until",
@@ -117,7 +117,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Warns of each unknown member. Returns `false` if one of them looks like an end or a status: the key is disabled then.
+    /// Warns of each unknown member. Returns `false`, which disables the key, if one looks like an expiry or a status.
     fn is_understood(&self) -> bool {
         let mut is_understood = true;
         for member in self.unknown.keys() {

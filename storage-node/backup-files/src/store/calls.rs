@@ -25,9 +25,9 @@ const FILES_AT_ONCE: usize = 10_000;
 const CALL_TIME: Duration = Duration::from_secs(90);
 /// For going through a folder.
 pub(super) const LIST_TIME: Duration = Duration::from_secs(600);
-/// Only a bound: all transfers of a node may share a slow line, and the HTTP client ends those that stall.
+/// The slowest rate that deadlines allow for. It is low: transfers may share a slow link, and the HTTP client ends stalled ones.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
-/// A smaller upload that times out says nothing about the speed of the line.
+/// The timeout of a smaller upload says nothing about the speed of the link.
 const SLOW_UPLOAD_BYTES_MIN: usize = 256 * 1024;
 
 impl BackupStore {

@@ -71,7 +71,7 @@ impl Connection {
         self.current()
     }
 
-    /// Notes that a large upload has failed after `took`. If it may have run out of time, later calls get twice as long.
+    /// Records that a large upload has failed after `took`. If that may have been a timeout, the timeout of later calls doubles.
     pub(super) fn note_failed_upload(&self, took: Duration) {
         let mut state = self.state.lock();
         let is_remote = !matches!(self.place.service, Service::Memory | Service::Directory);

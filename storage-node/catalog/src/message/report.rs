@@ -26,7 +26,7 @@ pub struct NodeReport {
     pub stalled: BTreeSet<GroupId>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub clock_millis: Option<u64>,
-    /// The time by which the node goes, unless that has jumped. Older versions do not report it.
+    /// The node's wall time; `None` after an unconfirmed clock jump. Older versions do not report it.
     pub steady_millis: Option<u64>,
     /// The node's view of its own health and of its peers. Older versions do not report it.
     pub vitals: Option<Vitals>,

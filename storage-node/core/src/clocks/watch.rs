@@ -1,4 +1,4 @@
-//! Whether this node's time has jumped, so that nothing may be deleted by age (ADR 0050).
+//! Detects forward jumps of this node's clock, which must not cause deletions by age (ADR 0050).
 
 use parking_lot::Mutex;
 use stator_admin_api::ClockJump;
@@ -22,7 +22,7 @@ pub struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Begins at the time `now_millis`, and compares that with the time in `file`.
+    /// Starts watching at the wall time `now_millis`. The time in `file` reveals a jump while the node was stopped.
     pub fn start(now_millis: u64, file: ClockFile, reaction: AfterClockJump) -> Self {
         let jumps = Mutex::new(ClockJumps::start(now_millis, file.read()));
         Self { jumps, started: Instant::now(), reaction, file }
@@ -41,7 +41,7 @@ impl Cluster {
         (now_millis, *jumps)
     }
 
-    /// Returns the time by which expiry and retention go, in milliseconds since 1970. After a jump it is the steady time.
+    /// Returns the time for expiry and retention, in milliseconds since 1970. While they wait after a jump, it is the steady time.
     pub fn retention_millis(&self) -> u64 {
         let (now_millis, jumps) = self.look_at_clock();
         match self.clocks.watch.reaction {
@@ -52,7 +52,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the jump that this node has not come to trust yet.
+    /// Returns the clock's jump, if this node does not trust the new time yet.
     pub fn clock_jump(&self) -> Option<ClockJump> {
         let (by_millis, wait) = self.look_at_clock().1.ahead()?;
         Some(ClockJump { seconds: by_millis / 1_000, needs_command: wait == Wait::ACommand })
@@ -74,7 +74,7 @@ impl Cluster {
         self.clocks.watch.jumps.lock().trust(now_millis, self.clocks.watch.started.elapsed());
     }
 
-    /// Returns what the next process has to know of the clock.
+    /// Returns the clock state to persist for the next start.
     pub fn clock_record(&self) -> ClockRecord {
         self.look_at_clock().1.record(self.clocks.watch.started.elapsed())
     }

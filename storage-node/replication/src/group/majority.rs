@@ -1,4 +1,4 @@
-//! How far away the majority of a group is, and whether it follows this leader.
+//! The round-trip time to a group's majority, and whether that majority still answers this leader.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ impl GroupHandle {
 
     /// Whether a majority has answered a message that this leader sent within `limit`.
     ///
-    /// Raft awaits one heartbeat at a time, so the newest answered one is up to two round trips old. The limit grows by that.
+    /// Raft awaits one heartbeat at a time, so the last acknowledged one can be two round trips old. These are added to `limit`.
     pub(super) fn is_followed_within(&self, limit: Duration) -> bool {
         let followed = self.inner.raft.metrics().borrow_watched().last_quorum_acked;
         let age = followed.map(|at| at.elapsed());
         age.is_some_and(|age| age <= limit || age <= limit + self.round_trip() * 2)
     }
 
-    /// Updates [`crate::backing::Backing`]. The timer of the heartbeats calls it.
+    /// Updates [`crate::backing::Backing`]. The heartbeat timer calls this.
     pub(crate) fn check_backing(&self, timing: &Timing) {
         // Until a new leader has applied its first entry, it refuses proposals anyway, and must not fall silent.
         let is_lacking = self.leading_term().is_some_and(|term| {

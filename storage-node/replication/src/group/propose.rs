@@ -106,7 +106,7 @@ impl Inner {
     }
 
     async fn attempt(&self, term: u64, command: Bytes) -> Attempt {
-        // A command that is refused here was surely not executed. One that waits in the log has an unknown outcome.
+        // Refuse early, so the caller knows that the command was not executed. Once it is in the log, its outcome is unknown.
         if self.backing.is_lacking() {
             return Attempt::Refused;
         }

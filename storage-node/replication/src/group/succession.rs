@@ -1,7 +1,7 @@
-//! Decides when this node stands for election. Raft's own timer is off, because it cannot follow the round trips (ADR 0049).
+//! Decides when this node stands for election. Raft's own timer is off, because it cannot adapt to round-trip times (ADR 0049).
 //!
-//! A follower keeps a silent leader for `election_timeout_max`. Then the followers take turns, so that two seldom stand at once.
-//! If that elects nobody, or if there was no leader, each voter tries again after a random time.
+//! A follower waits `election_timeout_max` for a silent leader. Then the followers take turns, so that two seldom stand at once.
+//! If that elects nobody, or if there was no leader, each voter retries after a random delay.
 //!
 //! If the leader's port refuses connections, its process has probably ended, and the turns begin after `election_timeout_if_refused`.
 //! A firewall can refuse connections too, so that time still outlasts a lease.
@@ -48,24 +48,24 @@ impl GroupHandle {
         });
     }
 
-    /// Asks for pre-votes, unless this node keeps a leader.
+    /// Starts a pre-vote, unless this node leads or is still bound by its promise to a leader.
     pub(super) async fn stand(&self) -> Result<(), Fatal<Types>> {
         let Inner { raft, lease, progress, .. } = &*self.inner;
         let keeps_leader = || lease.promise.keeps_leader(progress.leader_heard(), Instant::now());
         if keeps_leader() || self.leading_term().is_some() {
             return Ok(());
         }
-        // Raft keeps a leader for much longer than this node has promised. A handover to nobody ends that, and does nothing else.
+        // Raft's own leader lease is much longer than this node's promise. A handover to `NOBODY` ends it, with no other effect.
         let vote = raft.server_metrics().borrow_watched().vote;
         drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NOBODY, None)).await?);
-        // If Raft has accepted a message before the handover, this check sees it. One after it renews Raft's own lease.
+        // Check again: Raft may have accepted a leader's message before the handover. A later message renews Raft's own lease.
         if keeps_leader() {
             return Ok(());
         }
         raft.trigger().elect(true).await
     }
 
-    /// Returns when this node stands next without a turn, if nothing happens until then. `wait` is its random time.
+    /// Returns when this node next retries the election, if nothing happens until then. `wait` is its random delay.
     fn retry_at(&self, tried_at: Option<Instant>, wait: Duration, timing: &Timing) -> Instant {
         let progress = &self.inner.progress;
         let kept =
@@ -94,7 +94,7 @@ impl GroupHandle {
         // Another node is the first in each group, so that the leaderships spread.
         let place = (place + self.inner.group.0 % count) % count;
         drop(metrics);
-        // On a slow network, the election of the first must end before the turn of the second.
+        // On a slow network, each candidate's election must end before the next candidate's turn.
         Some(free + step / 8 + (step + self.round_trip() * 2) * (number * count + place))
     }
 
@@ -113,7 +113,7 @@ impl GroupHandle {
     }
 }
 
-/// Stands after a random time without a leader, again and again. Holds the group only for moments.
+/// Retries the election after random delays while there is no leader. It holds a strong reference to the group only briefly.
 async fn retry(group: Weak<Inner>, timing: Timing) {
     let spread = timing.election_timeout_if_refused.saturating_sub(timing.election_timeout_min);
     let draw = || timing.election_timeout_min + spread * (ThreadRandom.next_u32() % 256) / 256;
@@ -122,7 +122,7 @@ async fn retry(group: Weak<Inner>, timing: Timing) {
         let (due, now) = (group.retry_at(tried_at, wait, &timing), Instant::now());
         if due > now {
             drop(group);
-            // The round trips may get shorter meanwhile.
+            // Wake up early to recompute, because the round trips may get shorter.
             sleep((due - now).min(timing.election_timeout_max)).await;
             continue;
         }

@@ -139,7 +139,7 @@ impl GroupServer {
             Err(Rejected::Deposed(higher)) => return Ok(Answer::HigherVote(higher.into())),
             Err(Rejected::Invalid(reason)) => return Err(reason.to_owned()),
         }
-        // Before Raft accepts the message, so that a vote that Raft handles after it sees this contact.
+        // Record the contact before Raft accepts the message, so that any vote that Raft handles afterwards sees it.
         if self.log.vote().is_none_or(|own| own.term <= vote.term) {
             self.progress.heard_leader();
         }
@@ -180,7 +180,7 @@ impl GroupServer {
         let may_grant =
             is_free() && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);
         let response = if may_grant && !is_pre {
-            // This flag makes Raft skip its own, much longer lease of the leader.
+            // This flag makes Raft ignore its own, much longer leader lease.
             self.raft.vote(VoteRequest { leadership_transfer: true, ..request }).await
         } else {
             // This changes nothing, and tells the candidate how far this node is.
@@ -194,12 +194,12 @@ impl GroupServer {
             // If this node led until now, some thread may not know yet that this is over.
             self.lease.give_up(term.saturating_sub(1));
         }
-        // A leader may have spoken since the first check, and taken a lease from the answer.
+        // Check again: a leader's message may have arrived meanwhile, and the response to it has renewed that leader's lease.
         response.vote_granted &= may_grant && is_free();
         Ok(vote_answer(response))
     }
 
-    /// Whether this node must not vote for `candidate`, because it keeps a leader or is one with a majority.
+    /// Whether this node must refuse `candidate` its vote: it is bound by its promise to a leader, or itself leads with a majority.
     fn is_bound(&self, candidate: NodeId) -> bool {
         let (promise, now) = (&self.lease.promise, Instant::now());
         let led_term = {

@@ -249,8 +249,8 @@ fn raft_config(timing: &Timing) -> Result<Config, StartError> {
     }
     let config = Config {
         cluster_name: "stator".to_owned(),
-        // Raft's timers cannot follow the round trips, so `heartbeats.rs` and `succession.rs` replace them. These three values only
-        // limit how long Raft waits for the answer to a heartbeat, to a candidate, and for a majority before it refuses proposals.
+        // Raft's timers cannot adapt to round-trip times, so `heartbeats.rs` and `succession.rs` replace them. These three values are
+        // only timeouts: for the response to a heartbeat, for a vote, and for a majority before Raft refuses proposals.
         heartbeat_interval: millis(LATE_ANSWER_MAX),
         election_timeout_min: millis(LATE_ANSWER_MAX * 4 / 3),
         election_timeout_max: millis(LATE_ANSWER_MAX * 5 / 3),

@@ -42,7 +42,7 @@ pub(crate) fn watch_start(raft: &Raft, progress: &Arc<Progress>, owner: &TaskOwn
     });
 }
 
-/// Counts changes of the leader, and notes those of the vote. When the group fails, the node fails, too.
+/// Counts leader changes, and records when the vote changes. When the group fails, the node fails, too.
 pub(crate) fn watch_group(
     group: GroupId,
     raft: &Raft,

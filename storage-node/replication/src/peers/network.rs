@@ -50,7 +50,7 @@ use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::state::progress::Progress;
 
-/// How late the answer to a heartbeat or to a candidate may be, and still count.
+/// The timeout for the response to a heartbeat or a vote request.
 pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(3);
 /// How long a member may take to write one block of a snapshot, beyond the time on the link.
 const BLOCK_TIME: Duration = Duration::from_secs(5);
@@ -100,7 +100,7 @@ pub(crate) struct Peer {
     network: Network,
     target: NodeId,
     link: Arc<Link>,
-    /// The peer has lacked entries of earlier terms, so [`Self::skip_known`] asks no more.
+    /// Set once the peer is found to lack entries of earlier terms. [`Self::skip_known`] then stops probing.
     is_behind: AtomicBool,
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn raft_vote(vote: WireVote) -> RaftVote {
     to_vote(vote.into())
 }
 
-/// Returns the message with these entries of `request`.
+/// Returns an append message with the range `entries` of the entries in `request`.
 fn append_of(request: &AppendEntriesRequest<Types>, entries: Range<usize>) -> Ask {
     let before = request.entries.iter().take(entries.start).next_back().map(|entry| &entry.log_id);
     Ask::Append {
@@ -202,7 +202,7 @@ impl Peer {
         Ok(answer)
     }
 
-    /// Sends bulk data. It may take as long as the slowest link needs, but not while the peer is silent.
+    /// Sends bulk data. The timeout allows for the slowest supported link, but the call fails early if the peer falls silent.
     async fn ask_in_bulk(
         &self,
         ask: Ask,
@@ -244,11 +244,11 @@ impl Peer {
         Ok((answer?, count))
     }
 
-    /// Returns how many entries of a large append the peer is found to have, without sending them all. `None` if they must be sent.
+    /// Probes how many entries of a large append the peer already has. Returns `None` if the entries must be sent.
     ///
-    /// A new leader looks for the end of a follower's log by sending entries from the middle of its own. The follower usually has
-    /// them, and on a slow link the group would stand still while they travel. By Raft's log matching, a follower that accepts an entry
-    /// has all earlier ones. So this sends only the end of the append, then the end of its first half, and so on.
+    /// A new leader searches for the end of a follower's log by sending entries from the middle of its own. The follower usually has
+    /// them, and on a slow link they would stall the group. By Raft's log matching, a follower that accepts an entry has all earlier
+    /// ones. So this sends only the end of the append, then the end of its first half, and so on.
     async fn skip_known(
         &self,
         request: &AppendEntriesRequest<Types>,
@@ -274,8 +274,8 @@ impl Peer {
         Ok(None)
     }
 
-    /// Sends a large append in pieces that fit the link's window. The next one leaves while the last is on its way, so the link stays
-    /// full. If a later piece fails, the earlier ones count.
+    /// Sends a large append in pieces that fit the link's window. The pieces are pipelined, so the link stays full. If a piece
+    /// fails, the earlier ones still count as acknowledged.
     async fn send_in_pieces(
         &self,
         request: &AppendEntriesRequest<Types>,

@@ -18,8 +18,8 @@ pub(super) fn answer_time(link: &Link) -> Duration {
 
 /// Repeats `call` at each `interval` without cancelling the earlier ones, and returns the first result.
 ///
-/// So a late answer counts, and yet neither a lost heartbeat nor a long round trip makes the follower miss its leader. The calls
-/// have deadlines, which bounds their number.
+/// So a late response still counts, and the follower keeps hearing its leader despite a lost heartbeat or a long round trip.
+/// Each call has a deadline, which bounds the number of calls in flight.
 pub(super) async fn first_of_repeats<F: Future>(
     interval: Duration,
     call: impl Fn() -> F,
@@ -47,7 +47,7 @@ pub(super) async fn silence(link: &Link) {
     }
 }
 
-/// Returns how many of the leading `sizes` fit into `limit`, at least one, and their sum.
+/// Returns the length and the sum of the longest prefix of `sizes` that fits into `limit`. The first size always counts.
 pub(super) fn fitting(sizes: impl Iterator<Item = usize>, limit: usize) -> (usize, usize) {
     let (mut count, mut sum) = (0, 0);
     for size in sizes {

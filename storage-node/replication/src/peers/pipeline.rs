@@ -38,7 +38,7 @@ pub(super) trait Follower: Sync {
     fn probed(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// Ends after the first acknowledgement that is no complete success. Raft then continues from what was acknowledged.
+/// The stream ends after the first failure or partial success. Raft then resumes from the last acknowledged entry.
 pub(super) fn send<'f>(
     follower: &'f impl Follower,
     appends: impl Stream<Item = Append> + Send + Unpin + 'f,

@@ -1,9 +1,9 @@
-//! Keeps recovery right while the timestamps of groups lie in the future, because a clock was ahead (ADR 0050).
+//! Keeps point-in-time recovery correct while groups have timestamps in the future, because a clock was ahead (ADR 0050).
 //!
 //! Such a group gives all writes nearly the same timestamp until the real time has caught up. Two things follow:
 //!
-//! - A restore ends at a whole second that all groups have closed. So the meta leader advances all archived groups to the next
-//!   second at each look, and the latest restorable time keeps covering the archived writes.
+//! - A restore ends at a whole second that all groups have closed. So the meta leader periodically advances all archived groups
+//!   to the next second, and the latest restorable time keeps covering the archived writes.
 //! - Timestamps no longer tell when a write was made. The store records that period as *blurred*, and no restore may name a time in it.
 
 use std::time::Duration;
@@ -29,16 +29,16 @@ use super::retry::JobError;
 
 /// The file in the folder of a history.
 const PATH: &str = "clock.json";
-/// A jump of more than this is noticed even at a start.
+/// The largest jump that can go unnoticed when a node starts.
 const UNNOTICED_MILLIS_MAX: u64 = 60 * 60 * 1_000;
-/// More than the time between two looks.
+/// A safety margin that exceeds the interval between two checks of the groups' clocks.
 const MARGIN_MILLIS: u64 = 30_000;
-/// How long a description relies on the file as it was last read, and how long it waits for the store.
+/// How long describe requests use the cached file, and the timeout for reading it again.
 const READ_EVERY: Duration = Duration::from_secs(60);
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
 impl Backups {
-    /// Takes one look at the clocks of the archived groups, as the leader of the meta group.
+    /// Checks the clocks of the archived groups once, and advances the groups if one is in the future. The meta leader runs this.
     pub(super) async fn follow_future_groups(&self) -> Result<(), JobError> {
         let groups = Vec::from_iter(archived_groups(&self.cluster.catalog.current()));
         // A group without a leader takes no writes, and stops the recovery window anyway.
@@ -65,7 +65,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Returns the blurred period that a group's timestamp `top` shows; `None` unless that lies in the future.
+    /// Returns the blurred period that the group timestamp `top` implies; `None` unless `top` lies in the future.
     pub(super) fn present_blur(&self, top: Hlc) -> Option<Blur> {
         self.cluster.lead_of(top).filter(|_| !faults::has(Fault::FutureIgnored))?;
         let jump = self.cluster.clock_record().last_jump;
@@ -81,7 +81,7 @@ impl Backups {
         if faults::has(Fault::FutureIgnored) { now } else { now.max(top.millis()) }
     }
 
-    /// Returns the blurred periods, as the store has had them within the last minute if it answers.
+    /// Returns the blurred periods. They are cached for a minute, or longer if the store does not answer.
     pub(super) async fn recent_blurs(&self) -> Vec<Blur> {
         let known = self.store_work.blurs.lock().clone();
         if let Some((blurs, _)) = known.clone().filter(|(_, at)| at.elapsed() < READ_EVERY) {
@@ -100,7 +100,7 @@ impl Backups {
     /// Refuses a time, in milliseconds, at which the state of `table` is unknown. `newest_millis` is [`Self::newest_millis`].
     ///
     /// # Errors
-    /// A ValidationException that names the period, or a 503 if the store does not answer.
+    /// A `ValidationException` that names the period, or a 503 if the store does not answer.
     #[boxed]
     pub async fn refuse_blurred(&self, millis: u64, newest_millis: u64) -> Result<(), ApiError> {
         let read = timeout(REQUEST_TIMEOUT, self.read_blurs()).await.ok().and_then(Result::ok);
@@ -142,8 +142,9 @@ pub(super) fn explain(blur: &Blur) -> String {
 
 /// Returns the period in which writes got timestamps from the future, or will get them.
 ///
-/// It begins at the clock's last jump, if that explains the lead. A smaller jump at a start goes unnoticed, and the period then
-/// begins as far back as the timestamps lie ahead. It ends a tenth later than the lead, because the groups are advanced meanwhile.
+/// The period begins at the clock's last jump, if that explains how far the timestamps are ahead (the lead). Otherwise a small jump
+/// went unnoticed at a start, and the period begins one lead ago, at most an hour. Its end adds 10% of the lead, because the
+/// groups are advanced meanwhile.
 fn blur(now_millis: u64, top_millis: u64, jump: Option<Jump>) -> Blur {
     let lead = top_millis.saturating_sub(now_millis);
     let noticed = jump.filter(|jump| lead >= jump.by_millis / 2 && jump.from_millis <= now_millis);

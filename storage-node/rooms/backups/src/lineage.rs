@@ -141,8 +141,8 @@ impl Lineage {
 
 /// Returns the groups of the successors that are newer than the span's `table.json`.
 ///
-/// The store may apply an abandoned write of that file after a newer one. Each successor has a file of its own, which no such write can
-/// replace.
+/// The store may apply a timed-out write of `table.json` after a newer one, which leaves it stale. Each successor has its own file,
+/// which such a write cannot overwrite.
 pub(super) async fn groups_since(
     store: &BackupStore,
     span: &str,
@@ -152,7 +152,7 @@ pub(super) async fn groups_since(
     let mut groups = Vec::new();
     for file in store.list(&names::lineage(span)).await? {
         if matches!(names::parse_lineage(&file.path), Some((_, Some(id))) if id >= next_partition) {
-            // A damaged file must not stop a restore, which needs only its name unless `table.json` is stale too.
+            // Skip a damaged file: a restore needs only the file's name, unless `table.json` is stale too.
             let loaded = load::<SuccessorManifest>(store, &file.path).await;
             groups.extend(unless_damaged(loaded, &mut Vec::new())?.and_then(|file| file.group));
         }

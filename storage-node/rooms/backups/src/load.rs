@@ -197,7 +197,7 @@ impl Backups {
         let (id, count) = (partition.partition_id, items.len() as u64);
         let (mut left, mut retry_budget) = (items.as_slice(), RetryBudget::new());
         while !left.is_empty() {
-            // Each attempt takes only what the links have lately carried in time.
+            // Each attempt limits its batch to what the links can currently carry in time.
             let (limit, mut size_bytes) = (self.cluster.batch_bytes(usize::MAX), 0);
             let fits = |item: &&LoadedItem| {
                 size_bytes += item.key.len() + item.attributes.len();

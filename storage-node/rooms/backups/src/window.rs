@@ -41,7 +41,7 @@ impl Window {
         (self.earliest.millis().div_ceil(1_000), over.saturating_sub(1))
     }
 
-    /// Returns the part of the window after the `blurs` that it reaches. Its last second stays, because that has all archived writes.
+    /// Cuts the window to start after the `blurs` that it reaches. Its last second stays, because that has all archived writes.
     fn after(self, blurs: &[Blur]) -> Self {
         let reached = blurs.iter().filter(|blur| blur.from_millis <= self.through.millis());
         let clear = reached.map(|blur| blur.until_millis).max().unwrap_or(0);
@@ -255,7 +255,7 @@ impl Backups {
             }
         };
         let (first, last) = window.millis();
-        // The last second is the latest restorable time, which a description has offered.
+        // The last second is exempt: it is the latest restorable time, which describe requests report.
         if let Some(wanted) = wanted.map(|wanted| cut_at(wanted).millis())
             && (first..last.saturating_sub(999)).contains(&wanted)
         {

@@ -27,7 +27,7 @@ const FIRST_EVERY: Duration = Duration::from_millis(100);
 const FIRST_WITHIN: Duration = Duration::from_secs(3);
 /// The response timeout of the first comparison, for which the node's start waits.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// That of later ones. It is long, because they also measure the round trip of a link that has become slow.
+/// The response timeout of later comparisons. It is long, because they also measure the round trip of a link that has become slow.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Nodes that are asked in one comparison: enough for a judgement, and a bound for large clusters.
 const ASKED_AT_ONCE: usize = 8;
@@ -117,7 +117,7 @@ impl Health {
         }
     }
 
-    /// Trusts this node's time after a jump, if a peer whose clock has not jumped has just shown the same.
+    /// Trusts this node's time after a jump if it matches `steady_millis`, the time of a peer whose clock has not jumped.
     fn trust_if_confirmed(&self, steady_millis: u64) {
         let now_millis = self.cluster.now_millis();
         if Duration::from_millis(now_millis.abs_diff(steady_millis)) <= APART_MAX {

@@ -110,7 +110,7 @@ impl Health {
         of_keys.or_else(|| self.fitness.lock().trouble())
     }
 
-    /// Whether another node has just answered that it is fitter to lead than an unfit one like this.
+    /// Whether the latest report of `node` shows that it is fitter to lead than this unfit node.
     pub(crate) fn is_fit(&self, node: NodeId) -> bool {
         self.fitness.lock().is_fit(node)
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Health;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Far below the hour from which a start counts as a jump.
+/// How often the steady time is saved. It is far below one hour, the gap that counts as a jump at a restart.
 const SAVE_EVERY: Duration = Duration::from_secs(600);
 
 impl Health {

@@ -12,7 +12,7 @@ use super::Health;
 /// After this long, every request that has waited for the disk has failed.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
 
-/// By then a leader that nobody can call has handed its groups over.
+/// How long a leader must be unreachable before this node counts as cut off. A leader that no node can call hands over sooner.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 
 /// The availability of a group that this node needs.
@@ -99,7 +99,7 @@ impl Health {
         obstacles.max_by_key(|obstacle| obstacle.extent)
     }
 
-    /// Returns an obstacle if this node hears leaders that it cannot call, so that it cannot pass requests to them.
+    /// Returns an obstacle if this node receives messages from leaders but cannot call them, and so cannot forward requests.
     fn unreached_leaders(&self) -> Option<Obstacle> {
         let silent = self.cluster.reach.silent_for(CUT_OFF_AFTER);
         let groups = self.cluster.groups.all();

@@ -26,7 +26,7 @@ use super::Membership;
 use super::join_plan::seat_of;
 use super::node_plan::NodeOrder;
 
-/// An applicant waits for six seconds.
+/// The timeout of the call back to an applicant. It is well below the six seconds that the applicant waits for its answer.
 const CALL_BACK_WITHIN: Duration = Duration::from_secs(1);
 
 impl Membership {

@@ -1,7 +1,7 @@
 //! Decides whether a caller is the member that it claims to be, and follows members that have moved (ADR 0051).
 //!
-//! A copy of a volume has all the secrets of its original. So a member is the process that answers at the member's address, and only
-//! that one may convict others. Each process has a random *run* id, which a call-back to that address reveals.
+//! A duplicate of a volume has all the secrets of the original. So the member is the process that answers at the member's address, and
+//! only its reports can mark other volumes as outdated. Each process has a random *run* id, which a call-back to that address reveals.
 //!
 //! A member gets a new address if it does not answer at the old one, flags name the new one, and its volume there is current.
 
@@ -19,11 +19,11 @@ use tokio::time::Instant;
 use super::guard::RollbackGuard;
 use super::{Envelope, Exchanged, Question, Reply, Rollbacks};
 
-/// It allows for a new connection on the slowest network.
+/// The timeout of a call-back. It allows for a new connection on the slowest supported network.
 const CALL_BACK_WITHIN: Duration = Duration::from_secs(3);
 const RECORD_EVERY: Duration = Duration::from_secs(1);
 
-/// Who sends a question, in its own words. Release 0.3 leaves it out.
+/// The identity that the sender of a request claims. Release 0.3 does not send it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Caller {
     pub(super) node_id: NodeId,
@@ -37,7 +37,7 @@ pub(super) struct Caller {
 /// What this node has learned by calling the addresses of members.
 #[derive(Debug, Default)]
 pub(super) struct Callers {
-    /// The process that has last answered at each member's address.
+    /// The run id of the process that last answered at each member's address.
     runs: Mutex<BTreeMap<NodeId, u64>>,
     /// Addresses that members have announced, and that the catalog does not have yet.
     unrecorded: Mutex<BTreeMap<NodeId, String>>,
@@ -46,7 +46,7 @@ pub(super) struct Callers {
 }
 
 impl Callers {
-    /// Whether a call from another cluster is worth a line in the log. Several clusters get one line a minute together.
+    /// Whether to log a call from another cluster. Logs only a cluster other than the last one logged, at most once a minute.
     pub(super) fn is_new_cluster(&self, cluster_id: u128) -> bool {
         let mut logged = self.other_cluster.lock();
         let is_new = logged.is_none_or(|(id, at)| id != cluster_id && at.elapsed().as_secs() >= 60);
@@ -77,13 +77,13 @@ impl Rollbacks {
         }
     }
 
-    /// Whether this process is known to answer at its member's address, without another call.
+    /// Whether an earlier call-back has found `caller` at its member's address.
     pub(super) fn is_known(&self, caller: &Caller) -> bool {
         faults::has(Fault::StrangersBelieved)
             || self.callers.runs.lock().get(&caller.node_id) == Some(&caller.run)
     }
 
-    /// Whether `caller` is a member. Follows a member that has moved, and notes a stranger.
+    /// Whether `caller` is the member that it claims to be. Updates the address of a member that has moved, and records a stranger.
     pub(super) async fn is_member(&self, guard: &RollbackGuard, caller: &Caller) -> bool {
         let is_member = self.is_known(caller) || self.verify(guard, caller).await;
         let Caller { name, address, host, .. } = caller.clone();
@@ -108,12 +108,12 @@ impl Rollbacks {
                 answer.run == Some(caller.run)
             }
             (None, Some(member)) => self.follow_announcement(guard, member, caller).await,
-            // This node's catalog may be the outdated one, unless a majority stands behind it.
+            // This node's own catalog may be the outdated one, unless the node follows a meta leader.
             (None, None) => self.cluster.is_alone() || !self.is_served(),
         }
     }
 
-    /// Exchanges knowledge with whoever answers for `node`, which does not call back in turn.
+    /// Exchanges knowledge with the process at the address of `node`. That process makes no call-back of its own.
     pub(super) async fn call_back(&self, guard: &RollbackGuard, node: NodeId) -> Option<Exchanged> {
         let envelope =
             Envelope { is_call_back: true, ..self.envelope(Question::Exchange(guard.knowledge())) };
@@ -123,7 +123,7 @@ impl Rollbacks {
         }
     }
 
-    /// Calls a silent member at the address that it has announced from now on, if it is there with a current volume.
+    /// Switches to the address that a silent member has announced, if the member answers there with a current volume.
     async fn follow_announcement(
         &self,
         guard: &RollbackGuard,
@@ -144,8 +144,8 @@ impl Rollbacks {
 
     /// Looks for a silent member at the other addresses that the catalog and `--peers` have for it.
     ///
-    /// `--peers` may be older than the catalog, and name a machine with an outdated volume. Such a volume counts only while no
-    /// majority serves, as after all volumes were restored into another network.
+    /// `--peers` may be older than the catalog, and name a machine with an outdated volume. Such a volume is accepted only while
+    /// there is no quorum, as after all volumes were restored into another network.
     pub(super) async fn look_elsewhere(&self, guard: &RollbackGuard, node: NodeId) {
         let addresses = &self.cluster.reach.addresses;
         let Some(member) = self.cluster.nodes().into_iter().find(|it| it.node_id == node) else {
@@ -169,18 +169,18 @@ impl Rollbacks {
 
     fn follow(&self, guard: &RollbackGuard, member: &NodeRow, address: &str, answer: &Exchanged) {
         tracing::info!(name = member.name, address, "a node answers at a new address");
-        // The comparison of volumes that has unblocked it was with another process.
+        // Block the member again: the comparison of volumes that unblocked it was made with another process.
         guard.gate().block([member.node_id]);
         self.cluster.reach.addresses.book.note_found(member.node_id, address);
         self.meet_member(guard, answer);
     }
 
-    /// Whether this node follows a leader of the catalog.
+    /// Whether this node knows a leader of the meta group.
     pub(super) fn is_served(&self) -> bool {
         self.cluster.groups.get(GroupId::META).is_some_and(|meta| meta.replica.is_led())
     }
 
-    /// Writes announced addresses to the catalog. The node that has moved may be unable to, because its leader cannot reach it.
+    /// Writes announced addresses to the catalog. A node that has moved may be unable to do so, because the leader cannot reach it.
     pub(super) async fn keep_recording_addresses(&self) {
         loop {
             self.cluster.tick(RECORD_EVERY).await;

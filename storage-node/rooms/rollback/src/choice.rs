@@ -2,7 +2,8 @@
 //!
 //! 1. The node that was asked surveys all volumes and makes a [`plan`]. A refusal here has changed nothing.
 //! 2. All nodes pause, durably, and report again. Their logs stand still now, and the plan is made again.
-//! 3. Nodes with empty volumes get their old ids, with the choice. It spreads like any knowledge. Each node that has paused for it saves it and restarts.
+//! 3. Nodes with empty volumes get their old ids and the choice. The choice spreads like any knowledge. Each paused node saves it
+//!    and restarts.
 //!
 //! If the command is interrupted before step 3, the nodes stay paused until it runs again.
 
@@ -33,7 +34,7 @@ const ROUND_WITHIN: Duration = Duration::from_secs(3);
 /// A node whose process runs with an empty volume.
 struct Vacancy {
     node: NodeRow,
-    /// The id under which the address book has the process.
+    /// The id of the process in the address book.
     at: NodeId,
     token: u128,
 }

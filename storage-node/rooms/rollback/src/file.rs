@@ -28,7 +28,7 @@ pub trait RecordStore: Send + Sync {
 
 /// Keeps the record in the file `lineage` of a volume's directory.
 pub struct RecordFile {
-    /// The volume.
+    /// The volume's directory.
     pub directory: PathBuf,
 }
 

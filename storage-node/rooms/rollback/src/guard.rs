@@ -25,7 +25,7 @@ pub struct RollbackGuard {
     saved: Mutex<Record>,
     /// The random id of this process in the volume's lineage.
     pub(crate) run: u64,
-    /// The peers that have last said that they do not reach this process at its member's address.
+    /// The peers whose last answer said that they cannot reach this process at its member's address.
     pub(crate) unreached_by: Mutex<BTreeSet<NodeId>>,
     /// The peers that an unconfirmed volume waits for, or what the refill of an outdated one waits for.
     pub(crate) waits_for: Mutex<Option<String>>,

@@ -47,7 +47,7 @@ impl Survey {
     }
 }
 
-/// The choice with this `id`, for the nodes that have answered. The `vacant` ones run with empty volumes, and get their old ids.
+/// Plans the choice `id` for the nodes that have answered. The `vacant` nodes run with empty volumes, and get their old ids.
 ///
 /// # Errors
 /// A sentence for the operator that says why no plan exists.
@@ -139,7 +139,7 @@ pub(super) fn plan(
     ))
 }
 
-/// Whether these nodes are no majority of some group.
+/// Whether some group lacks a quorum among the surveyed nodes.
 fn lacks_majority(surveys: &[Survey]) -> bool {
     let present: BTreeSet<NodeId> = surveys.iter().map(Survey::id).collect();
     let is_lacking = |replica: &&Replica| {
@@ -148,7 +148,7 @@ fn lacks_majority(surveys: &[Survey]) -> bool {
     newest_voters(&Vec::from_iter(surveys)).values().any(is_lacking)
 }
 
-/// Names the nodes of one history, with its amount of writes and the time of its last change.
+/// Describes one history: its nodes, its number of log entries, and the time of its last change.
 fn described(surveys: &[&Survey]) -> String {
     let entries: u64 = newest_voters(surveys).values().map(|replica| replica.last.1).sum();
     let changed = surveys.iter().filter_map(|survey| survey.changed_millis).max();

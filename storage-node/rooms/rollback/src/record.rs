@@ -103,7 +103,7 @@ impl Knowledge {
         self.lineages.iter().find(is_forked).map(|(node, _)| *node)
     }
 
-    /// Whether nothing in this knowledge shows that the volume of `peer` is outdated, or has another history.
+    /// Whether the volume of `peer` counts as current: nothing known here shows that it is outdated or has another history.
     pub(crate) fn takes_for_current(&self, peer: &Self) -> bool {
         match peer.choice.rank().cmp(&self.choice.rank()) {
             Ordering::Equal => {

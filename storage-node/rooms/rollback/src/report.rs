@@ -71,13 +71,13 @@ impl Rollbacks {
         }
     }
 
-    /// Returns the final obstacle to serving that a rollback or a wrong address causes. `None` unless the node stays out.
+    /// Returns the final obstacle if a rollback or a wrong address keeps this node from serving.
     pub fn as_obstacle(&self) -> Option<Obstacle> {
         let reason = self.rollback().map(|(_, reason)| reason).or_else(|| self.as_stranger())?;
         Some(Obstacle { reason, cause: NodeCause::Other, extent: Extent::Final })
     }
 
-    /// Says why this node takes no part, if its peers take it for a stranger.
+    /// Returns why this node is excluded, if its peers treat it as a stranger.
     fn as_stranger(&self) -> Option<String> {
         let guard = self.guard.get()?;
         let peer = *guard.unreached_by.lock().first()?;

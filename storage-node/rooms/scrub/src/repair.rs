@@ -93,7 +93,7 @@ impl Scrubber {
         }
     }
 
-    /// Answers a process that asks to discard its data. Only the one at the member's address may take that member's place.
+    /// Answers a process that asks to discard its data. Only the process at the member's address may replace that member.
     #[boxed]
     pub async fn answer_renewal(&self, renewal: &Renewal) -> Admission {
         let Renewal { name, token, .. } = renewal;

@@ -122,7 +122,7 @@ impl Status {
         }
     }
 
-    /// The strangers that keep calling, without a new machine that has got its member's address since.
+    /// Returns the strangers that keep calling, except one with an empty volume that now has its member's address.
     fn strangers(&self) -> Vec<Stranger> {
         let mut strangers = self.cluster.reach.strangers.reported();
         strangers.retain(|stranger| {

@@ -1,7 +1,7 @@
 //! Ends a connection whose peer has fallen silent.
 //!
-//! A ping cannot tell that: on a slow link it waits behind the data. So any received byte counts as a sign of life. So does a
-//! write that the socket accepts after it was full, because the peer has then acknowledged earlier bytes.
+//! A ping cannot detect silence: on a slow link it queues behind the data. So any received byte counts as a sign of life. So does
+//! a write that the socket accepts after it was full, because the peer has then acknowledged earlier bytes.
 
 use std::io;
 use std::pin::Pin;

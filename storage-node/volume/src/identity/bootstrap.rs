@@ -177,7 +177,7 @@ impl Bootstrap {
         &self.options.rack
     }
 
-    /// Whether the volume belongs to a cluster that has begun.
+    /// Whether the volume belongs to a cluster whose founding is complete.
     pub fn is_member(&self) -> bool {
         self.volume.lock().as_ref().is_some_and(|identity| identity.complete)
     }

@@ -18,7 +18,7 @@ const FIRST_ROUNDS: u32 = 5;
 /// A disk is slow if a sync takes this long, and [`SLOWER_BY`] times as long as on another node.
 const SLOW_SYNC_MILLIS: u64 = 100;
 const SLOWER_BY: u64 = 4;
-/// A node is far away if its nearest peer is this far, and [`SLOWER_BY`] times as far as that of another node.
+/// A node is far away if the round trip to its nearest peer is at least this, and [`SLOWER_BY`] times that of another node.
 const SLOW_ROUND_TRIP_MILLIS: u64 = 250;
 /// A round that starts this late indicates a process pause, during which peers may have elected new
 /// leaders.
@@ -137,7 +137,7 @@ impl Judge {
         self.episode.filter(|_| self.own.is_unfit).map(|episode| episode.trouble)
     }
 
-    /// Whether `node` should lead in place of this one. A node whose trouble has ended beats one whose trouble goes on.
+    /// Whether `node` should lead in place of this node. A recovering node is preferred to one that still has trouble.
     pub(crate) fn is_fit(&self, node: NodeId) -> bool {
         let is_troubled = self.own.is_unfit && !self.own.is_recovering;
         let fits = |vitals: &Vitals| !vitals.is_unfit || (is_troubled && vitals.is_recovering);
@@ -172,7 +172,7 @@ impl Judge {
             // As after a start, the others have missed this node for another reason than the network.
             self.own.rounds = 0;
         }
-        // When all links become slow, a leader measures that some rounds before its followers.
+        // Count rounds, because when all links become slow, a leader notices that some rounds before its followers.
         self.far_rounds = if self.is_far() { self.far_rounds.saturating_add(1) } else { 0 };
         let found = [
             (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, UnfitReason::Damage),
@@ -197,7 +197,7 @@ impl Judge {
         self.own.is_recovering = self.own.is_unfit && found.is_none() && self.slow_rounds == 0;
     }
 
-    /// Whether the peers had a cut or a pause at the same time as this node, so that it was not this node's fault.
+    /// Whether the peers had a network fault or a pause at the same time as this node, so that this node was not the cause.
     fn has_shared_trouble(&self) -> bool {
         let is_recent =
             |vitals: &Vitals| vitals.calm_rounds.is_some_and(|calm| calm <= FIRST_ROUNDS);
@@ -211,7 +211,7 @@ impl Judge {
     fn is_far(&self) -> bool {
         let nearest = self.others.values().filter_map(|other| other.round_trip_millis).min();
         self.own.round_trip_millis.zip(nearest).is_some_and(|(own, nearest)| {
-            // A single peer measures the same link as this node, only at another time.
+            // With a single peer, both nodes measure the same link, so a comparison says nothing.
             self.others.len() > 1
                 && own >= SLOW_ROUND_TRIP_MILLIS.max(nearest.saturating_mul(SLOWER_BY))
         })

@@ -1,4 +1,4 @@
-//! What a process says about its volume, also while it is no member: for the status, and to prove that a request is its own.
+//! What a process reports about its volume, even if it is not a member. Peers use it for the status, and to verify its requests.
 
 use serde::{Deserialize, Serialize};
 use stator_formats::FormatLevel;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Bootstrap;
 use super::peers::{Answer, Ask, ask_until};
 
-/// The answer of a process, in JSON, so that later releases can add members.
+/// The details of a process. They are sent as JSON, so that later releases can add fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Details {
@@ -17,24 +17,24 @@ pub struct Details {
     pub name: String,
     /// The cluster of its volume; `None` while the volume is empty.
     pub cluster_id: Option<u128>,
-    /// The level of formats that its volume demands.
+    /// The format level that its volume requires.
     pub level: Option<FormatLevel>,
-    /// The token with which it asks to give up its damaged data.
+    /// The token of its request to discard its damaged data.
     pub renewal_token: Option<u128>,
 }
 
-/// What has come of the question for [`Details`].
+/// The outcome of a request for [`Details`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DetailsAnswer {
     /// The process has answered.
     Said(Details),
-    /// Its release does not know the question.
+    /// The process's release does not support the request.
     OlderRelease,
     /// No answer came in time.
     Silent,
 }
 
-/// Asks the process at the address of `node`.
+/// Requests the details of the process at the address of `node`.
 #[boxed]
 pub async fn details_of(
     transport: &dyn Transport,

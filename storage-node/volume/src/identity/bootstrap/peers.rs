@@ -15,7 +15,7 @@ use super::renewal::Renewal;
 use super::reseating::Reseating;
 use super::seats::{Seat, Standing};
 
-/// How long one question to a peer may take. With a new connection under TLS that is four round trips.
+/// The timeout of one request to a peer. It allows for the four round trips of a new TLS connection.
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A question to a peer. Release 008d308 knows the first two; it answers [`Answer::Refused`] to the others, and does nothing.
@@ -40,7 +40,7 @@ pub(super) enum Ask {
     Renew(Renewal),
     /// A question about the versions of volumes, in JSON.
     Lineage(String),
-    /// Tell what your volume is. Since release 0.4.
+    /// Report the details of your volume. Since release 0.4.
     Details,
     /// Take the id of a node whose volume is lost. Since release 0.4.
     Reseat(Reseating),

@@ -131,7 +131,7 @@ impl Bootstrap {
         }
     }
 
-    /// Records the format level that the cluster demands. A repair needs level 2, and the raise waits for every volume.
+    /// Records the format level that the cluster requires. A repair needs level 2, and raising the level waits for every volume.
     async fn follow_demanded_level(
         &self,
         own: &VolumeIdentity,

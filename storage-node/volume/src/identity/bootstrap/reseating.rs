@@ -1,7 +1,7 @@
 //! How `choose-state` gives an empty volume the id of the node whose volume is lost (ADR 0035).
 //!
-//! Without a majority, the catalog cannot give the process a new id. The old id is safe here, because the process gets the choice
-//! with it: it votes only for a replica that has the chosen state. If the lost volume turns up, it has missed the choice and stays out.
+//! Without a quorum, the catalog cannot assign a new id. Reusing the old id is safe, because the process also receives the choice,
+//! and so votes only for a replica with the chosen state. If the lost volume reappears, it lacks the choice and cannot rejoin.
 
 use serde::{Deserialize, Serialize};
 use stator_formats::FormatLevel;
@@ -16,12 +16,12 @@ use super::{Bootstrap, Outcome};
 use crate::clock_file::replace;
 use crate::identity::volume::Founding;
 
-/// The order to a process with an empty volume.
+/// The command that gives a process with an empty volume the id of a lost node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reseating {
     /// The id and incarnation of the lost node, and the token of the process.
     pub seat: Seat,
-    /// The level of formats that the volume has to demand of its program.
+    /// The format level that the volume will require.
     pub level: FormatLevel,
     /// The cluster's founding plan.
     pub founding: Founding,
@@ -32,7 +32,7 @@ pub struct Reseating {
 /// Sends the order to the process at the address of `node`.
 ///
 /// # Errors
-/// Why the process has not confirmed it, for people.
+/// A human-readable reason why the process has not confirmed the order.
 #[boxed]
 pub async fn reseat(
     transport: &dyn Transport,
@@ -48,7 +48,7 @@ pub async fn reseat(
 }
 
 impl Bootstrap {
-    /// Writes the choice, and then the identity. So the id never exists without the choice.
+    /// Writes the choice before the identity, so that a crash cannot leave the id without the choice.
     pub(super) fn answer_reseating(&self, order: Reseating) -> Answer {
         let Reseating { seat, level, founding, lineage } = order;
         let is_meant = seat.token.is_some() && seat.token == self.token.get().copied();
