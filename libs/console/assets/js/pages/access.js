@@ -48,7 +48,8 @@ export function accessPage(page) {
     h("div.actions", submitButton("Explain")),
   );
   if (question.action) run();
-  return [pageHeader("Access"), form("form.card", run, fields), output];
+  const header = pageHeader("Access", muted("Why a request is allowed or denied"));
+  return [header, form("form.card", run, fields), output];
 }
 
 /**

@@ -52,9 +52,11 @@ export function healthNotices(status) {
 
 export function healthFigures({ nodes = [], groups = [], encryption = undefined }) {
   const replicated = groups.filter(({ leader, underReplicated }) => leader && !underReplicated);
+  const ready = nodes.filter(({ state }) => state === "Ready");
+  const share = (some, all) => [`${some.length} of ${all.length}`, some.length < all.length ? "warn" : undefined];
   return [
-    ["Nodes ready", `${nodes.filter(({ state }) => state === "Ready").length} of ${nodes.length}`],
-    ["Groups fully replicated", `${replicated.length} of ${groups.length}`],
+    ["Nodes ready", ...share(ready, nodes)],
+    ["Groups fully replicated", ...share(replicated, groups)],
     ["Encryption at rest", encryption?.state ?? "Unknown"],
   ];
 }
@@ -65,7 +67,7 @@ function clusterView(status) {
   const rackView = (rack) =>
     h(
       "div.stack.tight",
-      h("h3", rack ? `Rack ${rack}` : "No rack"),
+      h("h2.minor", rack ? `Rack ${rack}` : "No rack"),
       nodes.filter((node) => node.rack === rack).map((node) => nodeCard(node, groups)),
     );
   return [

@@ -74,7 +74,7 @@ export function partiqlPage(page) {
     );
   };
 
-  const picker = h("span");
+  const picker = h("span.example-table");
   const drawPicker = () => {
     if (!tableList.names.includes(model.table)) model.table = tableList.names[0] ?? "";
     fill(

@@ -50,6 +50,7 @@ function openByName(denial) {
 function tableOverview({ client, tableList, signal }, rowCount) {
   const view = { find: "", rowCount };
   const [body, total] = [h("div"), muted()];
+  const note = h("small.muted", "Items and sizes are from the server's last count, which can be six hours old.");
   /** By name: `{description, table, time}`, `{error, time}`, or nothing yet while the call is under way. */
   const known = new Map();
   const matching = () => tableList.names.filter((name) => name.toLowerCase().includes(view.find.toLowerCase()));
@@ -57,6 +58,7 @@ function tableOverview({ client, tableList, signal }, rowCount) {
   const draw = () => {
     const names = matching();
     total.textContent = plural(names.length, "table");
+    note.hidden = names.length === 0;
     const rows = names.slice(0, view.rowCount).map((name) => row(name, known.get(name) ?? {}));
     const more = () => show({ rowCount: view.rowCount + ROWS_PER_STEP });
     const nothing =
@@ -106,15 +108,11 @@ function tableOverview({ client, tableList, signal }, rowCount) {
     "aria-label": "Filter by name",
     oninput,
   });
-  return [
-    poll(signal, 2, followChanges),
-    h("section.card", h("header", finder, total), body),
-    h("small.muted", "Items and sizes are from the server's last count, which can be six hours old."),
-  ];
+  return [poll(signal, 2, followChanges), h("section.card", h("header", finder, total), body), note];
 }
 
 function row(name, { description, table, error }) {
-  const title = h("a.strong", { href: tableLink(name), "data-id": name }, name);
+  const title = h("a.strong.table-name", { href: tableLink(name), "data-id": name }, name);
   if (!table)
     return [
       title,

@@ -34,7 +34,10 @@ export function backupList(page, tableName) {
 
 function backupTable(page, backups, showsTable, reload) {
   if (backups.length === 0)
-    return emptyState("No backups", "A backup is a point-in-time copy of a table. It stays when the table is deleted.");
+    return emptyState("No backups", [
+      "A backup is a point-in-time copy of a table. It stays when the table is deleted.",
+      showsTable && " Create one on a table's Backups tab.",
+    ]);
   const row = (backup) => [
     backup.BackupName,
     ...(showsTable ? [backup.TableName] : []),

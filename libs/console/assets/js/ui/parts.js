@@ -16,12 +16,12 @@ export const facts = (rows) =>
     rows.filter(Boolean).map(([name, value]) => [h("dt", name), h("dd", value)]),
   );
 
-/** Large figures side by side, from triples of name, value and note. */
+/** Large figures side by side, from triples of name, value and an optional level as in `badge`. */
 export const figures = (rows) =>
   h(
     "div.figures",
-    rows.map(([name, value, note]) =>
-      h("div", { role: "group", "aria-label": name }, h("span", name), h("strong", value), note && h("small", note)),
+    rows.map(([name, value, level]) =>
+      h("div", { role: "group", "aria-label": name }, h("span", name), h("strong", { class: level }, value)),
     ),
   );
 
