@@ -116,11 +116,7 @@ impl Software {
             let index = *applied.borrow_and_update();
             machine.leads.store(group.leadership().is_some(), Ordering::SeqCst);
             if machine.leads() && world.transfer.swap(false, Ordering::SeqCst) {
-                let is_other = |node: &&NodeId| **node != machine.id && **node != LEARNER;
-                let mut others = world.machines.keys().filter(is_other);
-                let to = *others.next_back().unwrap();
-                let asked = group.transfer_leader(to).await;
-                world.trace(&format!("node {} hands over to {to}: {asked:?}", machine.id));
+                spawn(self.clone().hand_over(group.clone()));
             }
             machine.applied.store(index, Ordering::SeqCst);
             if group.is_readable() {
@@ -133,6 +129,15 @@ impl Software {
                 () = tokio::time::sleep(Duration::from_millis(20)) => {}
             }
         }
+    }
+
+    /// Hands the group to another voter. It waits for that voter, so it must not run between the observer's index and its comparison.
+    async fn hand_over(self, group: GroupHandle) {
+        let Self { machine, world, .. } = &self;
+        let is_other = |node: &&NodeId| **node != machine.id && **node != LEARNER;
+        let to = *world.machines.keys().rfind(is_other).unwrap();
+        let asked = group.transfer_leader(to).await;
+        world.trace(&format!("node {} hands over to {to}: {asked:?}", machine.id));
     }
 
     /// Gives the group the members that it should have, whenever this node leads it.
