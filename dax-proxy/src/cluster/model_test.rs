@@ -84,7 +84,7 @@ enum Mistake {
     FillsReadAnyReplica,
     /// If a replica does not answer, the primary assumes that it has promised again.
     SilenceVouches,
-    /// A restarted node uses the lease's entry for its name, although it has forgotten its promises.
+    /// A restarted node takes over as a voucher, although it has forgotten the promise of its previous process.
     NamesAreProcesses,
     /// Nodes that are not vouchers wait only as long for the lease as release 0.3 does.
     NobodyWaitsOutTheLease,

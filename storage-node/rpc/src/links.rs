@@ -25,7 +25,7 @@ const WINDOW: Sizer =
 /// The size of one batch of background work. Its target time allows for a retry within the deadline of a request.
 const BATCH: Sizer = Sizer::new(32 << 10, 16 << 20, Duration::from_secs(1));
 
-/// Returns how long `bytes` take on the slowest supported link.
+/// Returns how long `bytes` take at the slowest rate that deadlines allow for.
 #[must_use]
 pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis((bytes / BYTES_PER_MILLI_MIN) as u64)

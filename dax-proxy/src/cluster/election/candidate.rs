@@ -14,7 +14,7 @@ use super::{
     ROUND, Roster, TENURE, Term, Wish,
 };
 
-/// A replica reads the lease after this long without a request for a promise, to have the current version ready for a takeover.
+/// If the holder requests no promise for this long, a replica reads the lease. A takeover needs the lease's current version.
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 
 /// Every new primary waits before it serves, because the replicas' session leases outlive the old primary's process. A candidate's

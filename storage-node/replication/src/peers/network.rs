@@ -202,7 +202,7 @@ impl Peer {
         Ok(answer)
     }
 
-    /// Sends bulk data. The timeout allows for the slowest supported link, but the call fails early if the peer falls silent.
+    /// Sends bulk data. The timeout allows for 0.5 Mbit/s, but the call fails early if the peer falls silent.
     async fn ask_in_bulk(
         &self,
         ask: Ask,

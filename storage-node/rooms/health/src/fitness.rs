@@ -60,7 +60,7 @@ impl Health {
 
     async fn observe_round(&self, began: Instant) -> Round {
         let asked = self.fellow_voters();
-        // Taken before the calls: if the round trips get shorter meanwhile, their wait must not count as a pause of this process.
+        // Read the timeout before the calls. It may shrink meanwhile, and their wait would then count as a pause of this process.
         let waited = asked.iter().map(|node| self.cluster.time_for(*node, ROUND)).max();
         let answers = asked.iter().map(|node| async move {
             Some((*node, self.cluster.report_within(*node, ROUND).await?.vitals))

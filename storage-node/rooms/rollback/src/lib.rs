@@ -356,7 +356,7 @@ impl Rollbacks {
     /// Asks all peers once. A volume that is known to be a clone waits for all of them, unless the cluster serves without it.
     async fn check_at_start(&self, guard: &RollbackGuard) {
         if self.cluster.is_alone() {
-            // If the cluster has grown since, nothing else keeps this volume from serving: it is a majority by itself.
+            // The volume may be from before the cluster grew. It is a majority by itself, so only this check keeps it from serving.
             let ask = |listed| self.call_back(guard, listed);
             let answers = join_all(self.listed_outside_catalog().into_iter().map(ask)).await;
             answers.iter().flatten().for_each(|answer| self.meet(guard, &answer.knowledge));
