@@ -1083,7 +1083,7 @@ spec:
                               description: Name of the Region.
                               type: string
                             state:
-                              description: '`Active`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.'
+                              description: '`Active`, `CatchingUp`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.'
                               type: string
                           required:
                           - regionName

@@ -190,6 +190,28 @@ def test_load_scales_a_table_and_its_index_out(hurried: str) -> None:
     until(lambda: units_under_load() == [5, 30, 30, 30])
 
 
+def test_a_new_replica_inherits_auto_scaling(hurried: str) -> None:
+    home = client_of(hurried, "ap-south-1")
+    table, scaling = provisioned_table(home), client_of(hurried, "ap-south-1", SERVICE)
+    for maximum, kind, of_index in ((20, "Read", False), (30, "Write", False), (40, "Read", True), (50, "Write", True)):
+        names = dimension(table, kind, of_index=of_index)
+        scaling.register_scalable_target(**names, MinCapacity=5, MaxCapacity=maximum)
+        scaling.put_scaling_policy(**names, **policy(kind, TargetValue=maximum + 10))
+
+    def settings(region: str) -> tuple[Json, Json]:
+        client = client_of(hurried, region, SERVICE)
+        policies = client.describe_scaling_policies(ServiceNamespace="dynamodb")["ScalingPolicies"]
+        targets = client.describe_scalable_targets(ServiceNamespace="dynamodb")["ScalableTargets"]
+        limits = {it["ScalableDimension"]: (it["MinCapacity"], it["MaxCapacity"]) for it in targets}
+        return limits, {it["ScalableDimension"]: it["TargetTrackingScalingPolicyConfiguration"] for it in policies}
+
+    home.update_table(TableName=table, ReplicaUpdates=[{"Create": {"RegionName": "ap-south-2"}}])
+    waiter = client_of(hurried, "ap-south-2").get_waiter("table_exists")
+    waiter.wait(TableName=table, WaiterConfig={"Delay": 0.05, "MaxAttempts": 1200})
+    assert [len(part) for part in settings("ap-south-1")] == [4, 4]
+    assert settings("ap-south-2") == settings("ap-south-1")
+
+
 def test_the_settings_of_a_replica(hurried: str, refused: Callable[..., Refused]) -> None:
     home, away = client_of(hurried, REGION), client_of(hurried, OTHER)
     table = provisioned_table(home)

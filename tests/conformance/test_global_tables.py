@@ -56,7 +56,8 @@ def test_the_life_of_a_replica(both, refused):  # noqa: F811
     await_active(both, name)
     for client, other in ((home, OTHER), (away, REGION)):
         table = described(client, name)
-        assert table["Replicas"] == [{"RegionName": other, "ReplicaStatus": "ACTIVE"}]
+        mode = {"GlobalTableSettingsReplicationMode": "ENABLED_WITH_OVERRIDES"}
+        assert table["Replicas"] == [{"RegionName": other, "ReplicaStatus": "ACTIVE"} | mode]
         assert table["GlobalTableVersion"] == "2019.11.21"
         assert table["StreamSpecification"]["StreamViewType"] == "NEW_AND_OLD_IMAGES"
     assert value(away, name) == "before"
@@ -115,6 +116,78 @@ def test_shared_settings_follow_and_read_capacity_does_not(both):  # noqa: F811
     home.update_table(TableName=name, GlobalSecondaryIndexUpdates=[{"Delete": {"IndexName": "by-v"}}])
     until(lambda: index_states(home) == index_states(away) == [])
     delete(both, name)
+
+
+def test_a_new_replica_has_all_indexes_and_overrides_those_that_it_names(both, refused):  # noqa: F811
+    home, away = both
+    units = {"ReadCapacityUnits": 50, "WriteCapacityUnits": 50}
+    index: dict[str, object] = {"KeySchema": [{"AttributeName": "v", "KeyType": "HASH"}]}
+    index |= {"Projection": {"ProjectionType": "ALL"}, "ProvisionedThroughput": units}
+    name = create_table(
+        home,
+        extra=[{"AttributeName": "v", "AttributeType": "S"}],
+        BillingMode="PROVISIONED",
+        ProvisionedThroughput=units,
+        GlobalSecondaryIndexes=[index | {"IndexName": index_name} for index_name in ("named", "other")],
+    )
+
+    def override(read_units):
+        return [{"IndexName": "named", "ProvisionedThroughputOverride": {"ReadCapacityUnits": read_units}}]
+
+    def read_units(client):
+        indexes = described(client, name)["GlobalSecondaryIndexes"]
+        return {one["IndexName"]: one["ProvisionedThroughput"]["ReadCapacityUnits"] for one in indexes}
+
+    unknown = refused(change, home, name, "Create", GlobalSecondaryIndexes=[{"IndexName": "unknown"}])
+    assert unknown.code == "ValidationException" and "no global secondary index unknown" in unknown.message
+    change(home, name, "Create", GlobalSecondaryIndexes=override(70))
+    await_active(both, name)
+    until(lambda: read_units(away) == {"named": 70, "other": 50})
+    assert described(home, name)["Replicas"][0]["GlobalSecondaryIndexes"] == override(70)
+    change(home, name, "Update", GlobalSecondaryIndexes=override(80))
+    until(lambda: read_units(away) == {"named": 80, "other": 50})
+    assert read_units(home) == {"named": 50, "other": 50}
+    delete(both, name)
+
+
+def test_a_disassociated_replica_hands_its_writes_over_and_becomes_an_ordinary_table(both, refused):  # noqa: F811
+    home, away = both
+    name = create_table(home)
+    assert "DisassociationProtectionEnabled" not in described(home, name)
+    unprotect = {"TableName": name, "DisassociationProtectionEnabled": False}
+    assert "needs a table with replicas" in refused(home.update_table, **unprotect).message
+    change(home, name, "Create")
+    await_active(both, name)
+
+    def protections():
+        return [described(client, name).get("DisassociationProtectionEnabled") for client in both]
+
+    mode = {"DisassociationMode": "WAIT_FOR_REPLICATION"}
+    leave = {"Disassociate": {"RegionName": OTHER} | mode}
+    assert protections() == [True, True]
+    assert "protected against disassociation" in refused(change, away, name, "Disassociate", **mode).message
+    assert "only operation" in refused(away.update_table, **unprotect, ReplicaUpdates=[leave]).message
+    assert away.update_table(**unprotect)["TableDescription"]["DisassociationProtectionEnabled"] is False
+    assert protections() == [True, False]
+
+    update = {"Update": {"RegionName": REGION, "TableClassOverride": "STANDARD"}}
+    assert "only replica update" in refused(away.update_table, TableName=name, ReplicaUpdates=[leave, update]).message
+    assert "the local Region" in refused(change, away, name, "Disassociate", REGION, **mode).message
+    assert "disassociationMode" in refused(change, away, name, "Disassociate", DisassociationMode="NOW").message
+
+    put(away, name, "last")
+    assert change(away, name, "Disassociate", **mode)["TableStatus"] == "UPDATING"
+    await_active([away], name)
+    assert value(home, name) == value(away, name) == "last"
+    for client in both:
+        table = described(client, name)
+        assert not table.get("Replicas") and "GlobalTableVersion" not in table
+    assert protections() == [None, None]
+    put(home, name, "home")
+    away.delete_table(TableName=name)
+    until(lambda: name not in names(away))
+    assert value(home, name) == "home"
+    home.delete_table(TableName=name)
 
 
 def test_what_a_replica_cannot_be(client, refused, request):

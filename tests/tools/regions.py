@@ -97,16 +97,21 @@ class Region:
         self.line = Line([own["replication"] for own in self.ports], delay)
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.db = self.client()
+        # A test may change these three before it starts a node.
+        self.program = os.environ["STATOR_STORAGE_NODE"]
+        self.environment: dict[str, str] = {}
+        self.called_ports = [own["rpc"] for own in self.ports]
 
     def start(self, node: int) -> None:
-        peers = ",".join(f"node-{number}={HOST}:{own['rpc']}" for number, own in enumerate(self.ports))
+        peers = ",".join(f"node-{number}={HOST}:{port}" for number, port in enumerate(self.called_ports))
         flags = {f"{listener}-listen": f"{HOST}:{port}" for listener, port in self.ports[node].items()}
         flags |= {"region": self.name, "node-name": f"node-{node}", "rack": f"rack-{node}", "peers": peers}
         flags |= {"data-dir": f"node-{node}", "credentials-file": "credentials.json"}
         flags |= {"backup-store": (self.folder / "backups").as_uri()}
-        command = [os.environ["STATOR_STORAGE_NODE"], "serve", "--insecure", *(f"--{k}={v}" for k, v in flags.items())]
+        command = [self.program, "serve", "--insecure", *(f"--{k}={v}" for k, v in flags.items())]
+        environment = os.environ | self.environment
         with (self.folder / f"node-{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+            self.processes[node] = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
 
     def kill(self, node: int) -> None:
         with self.processes.pop(node) as process:
@@ -161,9 +166,10 @@ class Region:
         return next((link for held in tables if held["name"] == table for link in held["replicas"]), {})
 
     def create_table(self, name: str, **settings: object) -> None:
-        definitions = {"AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}]}
+        definitions = [{"AttributeName": "pk", "AttributeType": "S"}]
+        defaults = {"AttributeDefinitions": definitions, "BillingMode": "PAY_PER_REQUEST"}
         key = [{"AttributeName": "pk", "KeyType": "HASH"}]
-        self.db.create_table(TableName=name, KeySchema=key, BillingMode="PAY_PER_REQUEST", **definitions | settings)
+        self.db.create_table(TableName=name, KeySchema=key, **defaults | settings)
 
     def replicate(self, table: str, other: "Region", seconds: float = 90) -> None:
         self.db.update_table(TableName=table, ReplicaUpdates=[{"Create": {"RegionName": other.name}}])
@@ -192,12 +198,14 @@ def paired(
     delay: float = 0.025,
     names: tuple[str, ...] = ("berlin-1", "paris-1"),
     key: Key | None = None,
+    prepare: Callable[[Region], None] = lambda _: None,
 ) -> Iterator[list[Region]]:
-    """Regions that trust each other. `delay` is that of one way, in seconds."""
+    """Regions that trust each other. `delay` is that of one way, in seconds. `prepare` runs before a Region starts."""
     with contextlib.ExitStack() as stack:
         regions = [Region(name, folder / name, ports, nodes, delay, key) for name in names]
         for region in regions:
             stack.callback(region.close)
+            prepare(region)
             for node in range(nodes):
                 region.start(node)
         until(lambda: all(region.is_ready() for region in regions))
@@ -208,6 +216,7 @@ def paired(
 
 @contextlib.contextmanager
 def cut(regions: list[Region]) -> Iterator[None]:
+    """Nobody can call `regions`, so their changes do not leave. Their own calls still work."""
     for region in regions:
         region.line.is_cut = True
     yield

@@ -16,38 +16,15 @@ import urllib.request
 
 import manual
 import pytest
+import regions_support
 from botocore.exceptions import BotoCoreError, ClientError
-from cli_support import Stator
-from conftest import conformance
 from regions import HOST, Region, await_active, cut, paired, until
+from regions_support import PORTS, TABLE, await_items, await_problem, stator
 from test_tutorials import program, with_commands
 
-TABLE = "things"
 CUT_SECONDS = int(os.environ.get("STATOR_REGION_CUT_SECONDS", "4"))
-PORTS = iter(lambda: conformance.free_ports(1)[0], None)
 Write = collections.namedtuple("Write", "key value region began ended")
-
-
-@pytest.fixture
-def regions(tmp_path):
-    with paired(tmp_path, PORTS) as both:
-        both[0].create_table(TABLE)
-        both[0].replicate(TABLE, both[1])
-        yield both
-
-
-def stator(region):
-    key = dict.fromkeys(("AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), region.name)
-    return Stator("--endpoint", region.url("api"), "--admin", region.url("admin"), **key)
-
-
-def await_problem(region, words):
-    until(lambda: words in (region.link(TABLE).get("problem") or ""), explain=lambda: region.link(TABLE))
-
-
-def await_items(regions, expected):
-    for region in regions:
-        until(lambda r=region: r.items(TABLE) == expected, explain=lambda r=region: (r.items(TABLE), r.link(TABLE)))
+regions = regions_support.regions
 
 
 def replayed_stream(region):

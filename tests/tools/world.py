@@ -36,6 +36,20 @@ def eventually(condition: Callable[[], T]) -> T:
         time.sleep(0.2)
 
 
+def set_clock(folder: pathlib.Path, ahead_seconds: int) -> None:
+    """Sets the clock of the processes that run with `faked_clock(folder)`. They follow within a second."""
+    fresh = folder / "faketime.new"
+    fresh.write_text(f"{ahead_seconds:+d}\n")
+    fresh.rename(folder / "faketime")
+
+
+def faked_clock(folder: pathlib.Path) -> dict[str, str]:
+    """The environment of a process whose wall clock a test controls."""
+    (library,) = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    environment = {"LD_PRELOAD": library, "FAKETIME_TIMESTAMP_FILE": str(folder / "faketime")}
+    return environment | {"FAKETIME_CACHE_DURATION": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+
+
 class Machine:
     """A volume, the ports of its process, and its clock."""
 
@@ -57,9 +71,7 @@ class Machine:
         return f"{HOST}:{self.rpc}"
 
     def set_clock(self, ahead_seconds: int) -> None:
-        fresh = self.folder / "faketime.new"
-        fresh.write_text(f"{ahead_seconds:+d}\n")
-        fresh.rename(self.folder / "faketime")
+        set_clock(self.folder, ahead_seconds)
 
     def start(self, peers: dict[str, str], *flags: str, fakes_time: bool = False, program: str = "") -> None:
         ports = {"api": self.api, "rpc": self.rpc, "admin": self.admin, "ops": self.ops}
@@ -68,11 +80,7 @@ class Machine:
         command += [f"--credentials-file={self.world.folder / 'credentials.json'}"]
         command += ["--peers=" + ",".join(f"{name}={address}" for name, address in peers.items())]
         command += [f"--{port}-listen={HOST}:{number}" for port, number in ports.items()]
-        environment = dict(os.environ)
-        if fakes_time:
-            (library,) = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
-            environment |= {"LD_PRELOAD": library, "FAKETIME_TIMESTAMP_FILE": str(self.folder / "faketime")}
-            environment |= {"FAKETIME_CACHE_DURATION": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+        environment = os.environ | (faked_clock(self.folder) if fakes_time else {})
         with open(self.folder / "log", "ab") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
 

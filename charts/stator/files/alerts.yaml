@@ -276,9 +276,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Replication of table {{ $labels.table }} from {{ $labels.source_region }} has stalled"
+          summary: "Replication of table {{ $labels.table }} with {{ $labels.source_region }} has stalled"
           description: >-
-            The table still serves local requests. `stator replica status {{ $labels.table }}` names the cause.
+            Changes do not pass in at least one direction, so writes may exist in only one Region. `stator replica status {{ $labels.table }}` names the cause.
       - alert: StatorGlobalTableLag
         expr: |
           max by (namespace, stator_cluster, table, source_region) (stator_global_table_lag_seconds) > 60

@@ -142,12 +142,17 @@ impl Installation {
         }
     }
 
-    /// Forwards ports to a storage pod: to a ready one if there is any. One that only runs can still tell what it waits for.
-    pub(crate) async fn forward(&self, tasks: &TaskOwner) -> Result<PortForward> {
+    /// Forwards ports to a storage pod: to the one that is `asked` for, or a ready one if there is any. One that only runs can still tell what it waits for.
+    pub(crate) async fn forward(
+        &self,
+        asked: Option<&str>,
+        tasks: &TaskOwner,
+    ) -> Result<PortForward> {
         let mut pods = self.storage_objects("pods").await?;
-        pods.retain(Object::is_running);
+        pods.retain(|pod| pod.is_running() && asked.is_none_or(|name| pod.name() == name));
         pods.sort_by_key(|pod| !pod.is_ready());
-        let mut failure = anyhow!("no pod of the StorageCluster {} runs", self.name());
+        let name = asked.map(|name| format!("{name} ")).unwrap_or_default();
+        let mut failure = anyhow!("no pod {name}of the StorageCluster {} runs", self.name());
         for pod in pods.iter().take(FORWARD_ATTEMPTS_MAX) {
             match PortForward::open(&self.kubectl, pod.name(), tasks).await {
                 Ok(forward) => return Ok(forward),

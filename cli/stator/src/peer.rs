@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::config::{OwnAddress, PeerCommand};
 use crate::output::{grid, harmless, print, print_json, say};
 use crate::replica::{self, segment};
+use crate::run::NO;
 
 const FILE_SIZE_BYTES_MAX: u64 = 64 * 1024;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -31,6 +32,7 @@ pub(crate) async fn run(
         }
         PeerCommand::Show(own) => print_json(&identity(admin, own).await?).await?,
         PeerCommand::Add { file } => add(admin, &read(file, tasks).await?).await?,
+        PeerCommand::Rotate { wait } => return rotate(admin, wait).await,
         PeerCommand::List => {
             let peers = replica::status(admin).await?.peers;
             print(&grid(
@@ -46,6 +48,27 @@ pub(crate) async fn run(
             say(&format!("{} no longer trusts {other}", admin.region));
         }
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Begins a rotation, or joins the one that is under way. The exit code is 3 if it has not ended in time.
+async fn rotate(admin: &Client, wait_seconds: u32) -> Result<ExitCode> {
+    admin.post::<Value>("/v1/replication/rotate", Vec::new()).await?;
+    let deadline = Instant::now() + Duration::from_secs(wait_seconds.into());
+    while let Some(step) = replica::status(admin).await?.rotation {
+        if Instant::now() >= deadline {
+            say(&format!(
+                "the rotation continues, and the old authority is still trusted: {}",
+                harmless(&step)
+            ));
+            return Ok(ExitCode::from(NO));
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    say(&format!(
+        "{} has a new authority, and no paired Region trusts the old one. Its earlier peer files are void",
+        admin.region
+    ));
     Ok(ExitCode::SUCCESS)
 }
 

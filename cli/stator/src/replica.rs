@@ -1,68 +1,128 @@
 //! `stator replica`: the Regions of a global table.
 
+mod rejoin;
+mod report;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use stator_admin_api::{
-    Finding, GlobalTableStatus, LinkState, ReplicationChange, ReplicationStatus, Severity,
+    GlobalTableStatus, LinkCause, LinkState, ReplicationChange, ReplicationStatus,
 };
 use stator_client::{CallError, Client};
+use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 
-use crate::config::{Output, ReplicaCommand, TableAndRegion};
-use crate::output::{grid, harmless, print, print_json, say};
+pub(crate) use self::report::{findings, rotation_finding, text};
+use crate::config::{ReplicaCommand, TableAndRegion};
+use crate::confirm;
+use crate::output::{harmless, say};
 use crate::run::NO;
 use crate::target::Link;
 
-const LAG_SECONDS_MAX: f64 = 60.0;
+/// How long `join` waits for the first answers of the other Regions.
+const JOIN_ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-pub(crate) async fn run(link: &Link, command: ReplicaCommand) -> Result<ExitCode> {
-    let (table, change) = match command {
+pub(crate) async fn run(
+    link: &Link,
+    command: ReplicaCommand,
+    tasks: &TaskOwner,
+) -> Result<ExitCode> {
+    let (admin, region) = (&link.admin, &link.admin.region);
+    match command {
         ReplicaCommand::Status { table, wait, output } => {
-            return show(&link.admin, table, wait, output).await;
+            return report::show(admin, table, wait, output).await;
         }
         ReplicaCommand::Create(TableAndRegion { table, other }) => {
-            link.api.change("UpdateTable", &json!({"TableName": table, "ReplicaUpdates": [{"Create": {"RegionName": other}}]})).await?;
+            let request =
+                json!({"TableName": table, "ReplicaUpdates": [{"Create": {"RegionName": other}}]});
+            link.api.change("UpdateTable", &request).await?;
             say(&format!(
                 "creating {table} in {other}; follow it with `stator replica status {table}`"
             ));
-            return Ok(ExitCode::SUCCESS);
         }
         ReplicaCommand::Join { table, others, merge } => {
-            (table, ReplicationChange::Join { regions: others, merge })
+            check_paired(admin, &others).await?;
+            change(admin, &table, &ReplicationChange::Join { regions: others, merge }).await?;
+            if let Some(problem) = refusal_of_join(admin, &table).await? {
+                say(&format!("{table} has not joined, because {}", harmless(&problem)));
+                return Ok(ExitCode::from(NO));
+            }
+            say(&format!(
+                "asked {table} to join; see the result with `stator replica status {table}`"
+            ));
         }
         ReplicaCommand::Remove(TableAndRegion { table, other }) => {
-            (table, ReplicationChange::Remove { region: other })
+            change(admin, &table, &ReplicationChange::Remove { region: other.clone() }).await?;
+            say(&format!("removed {other} from {table}; its table stays"));
         }
-        ReplicaCommand::Detach { table } => (table, ReplicationChange::Detach),
-        ReplicaCommand::Rejoin { table, others, keep_items } => {
-            (table, ReplicationChange::Rejoin { regions: others, keep_items })
+        ReplicaCommand::Detach { table } => {
+            change(admin, &table, &ReplicationChange::Detach).await?;
+            say(&format!(
+                "detached {table} in {region}; run `stator replica remove {table} {region}` in another Region unless it will return"
+            ));
         }
-    };
-    let region = &link.admin.region;
-    if let ReplicationChange::Join { regions, .. } | ReplicationChange::Rejoin { regions, .. } =
-        &change
-    {
-        check_paired(&link.admin, regions).await?;
+        ReplicaCommand::Force { table, yes } => {
+            let unsent = table_status(admin, &table).await?.and_then(|status| status.unsent_writes);
+            let count = unsent.map_or_else(|| "all".to_owned(), |count| format!("up to {count}"));
+            if !yes {
+                confirm::deletion(
+                    &format!("{count} writes of {table} that no other Region has"),
+                    admin,
+                    tasks,
+                )
+                .await?;
+            }
+            change(admin, &table, &ReplicationChange::Force).await?;
+            say(&format!(
+                "{table} leaves its global table now; {count} writes that no other Region had stay unreplicated"
+            ));
+        }
+        ReplicaCommand::Rejoin { table, others, keep_items, dry_run } => {
+            check_paired(admin, &others).await?;
+            let is_counted = keep_items || rejoin::preview(admin, &table, &others).await?;
+            if dry_run {
+                return Ok(if is_counted { ExitCode::SUCCESS } else { ExitCode::from(NO) });
+            }
+            change(admin, &table, &ReplicationChange::Rejoin { regions: others, keep_items })
+                .await?;
+            say(&format!(
+                "asked {table} to join; see the result with `stator replica status {table}`"
+            ));
+        }
     }
-    link.admin
-        .post::<Value>(
-            &format!("/v1/tables/{}/replication", segment(&table)?),
-            serde_json::to_vec(&change)?,
-        )
-        .await?;
-    say(&match change {
-        ReplicationChange::Remove { region } => {
-            format!("removed {region} from {table}; its table stays")
-        }
-        ReplicationChange::Detach => format!(
-            "detached {table} in {region}; run `stator replica remove {table} {region}` in another Region unless it will return"
-        ),
-        _ => format!("asked {table} to join; see the result with `stator replica status {table}`"),
-    });
     Ok(ExitCode::SUCCESS)
+}
+
+async fn change(admin: &Client, table: &str, change: &ReplicationChange) -> Result<()> {
+    let path = format!("/v1/tables/{}/replication", segment(table)?);
+    admin.post::<Value>(&path, serde_json::to_vec(change)?).await?;
+    Ok(())
+}
+
+/// Waits for the first answers to a join, and returns the difference of the settings if that is why a Region is refused.
+async fn refusal_of_join(admin: &Client, table: &str) -> Result<Option<String>> {
+    let deadline = Instant::now() + JOIN_ANSWER_WITHIN;
+    loop {
+        let links = table_status(admin, table).await?.unwrap_or_default().replicas;
+        let refused = links.iter().find(|link| link.cause == Some(LinkCause::SettingsDiffer));
+        let refusal = refused.and_then(|link| link.problem.clone());
+        if links.iter().all(|link| link.state != LinkState::Unknown) || Instant::now() >= deadline {
+            return Ok(refusal);
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Returns the status of one table. `None` if it was never global.
+pub(crate) async fn table_status(
+    admin: &Client,
+    name: &str,
+) -> Result<Option<GlobalTableStatus>, CallError> {
+    Ok(status(admin).await?.tables.into_iter().find(|table| table.name == name))
 }
 
 /// A mistyped name would spread to all Regions. Those of `dev` have no peers.
@@ -79,80 +139,6 @@ async fn check_paired(admin: &Client, regions: &[String]) -> Result<()> {
 
 pub(crate) async fn status(admin: &Client) -> Result<ReplicationStatus, CallError> {
     admin.get("/v1/replication").await
-}
-
-/// The exit code is 3 unless all replicas are active.
-async fn show(
-    admin: &Client,
-    name: Option<String>,
-    wait_seconds: u32,
-    output: Output,
-) -> Result<ExitCode> {
-    let deadline = Instant::now() + Duration::from_secs(wait_seconds.into());
-    let (tables, are_active) = loop {
-        let mut tables = status(admin).await?.tables;
-        tables.retain(|table| name.as_ref().is_none_or(|name| table.name == *name));
-        let links: Vec<_> = tables.iter().flat_map(|table| &table.replicas).collect();
-        let are_active = links.iter().all(|link| link.state == LinkState::Active)
-            && (name.is_none() || !links.is_empty());
-        if are_active || Instant::now() >= deadline {
-            break (tables, are_active);
-        }
-        sleep(Duration::from_millis(200)).await;
-    };
-    match (output, text(&tables)) {
-        (Output::Json, _) => print_json(&tables).await?,
-        (Output::Table, None) => say(&format!(
-            "{} has no replicas outside {}",
-            name.as_deref().unwrap_or("The cluster"),
-            admin.region
-        )),
-        (Output::Table, Some(text)) => {
-            print(&text).await?;
-            for finding in findings(&tables) {
-                print(&format!("\n{}\n", harmless(&finding.what))).await?;
-            }
-        }
-    }
-    Ok(if are_active { ExitCode::SUCCESS } else { ExitCode::from(NO) })
-}
-
-/// `None` without a replica.
-pub(crate) fn text(tables: &[GlobalTableStatus]) -> Option<String> {
-    let seconds = |seconds: Option<f64>, unit| {
-        seconds.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds:.1} {unit}"))
-    };
-    let mut rows = Vec::new();
-    for table in tables {
-        rows.extend(table.replicas.iter().map(|link| {
-            [
-                harmless(&table.name),
-                harmless(&link.region),
-                format!("{:?}", link.state),
-                seconds(link.lag_seconds, "s"),
-                seconds(link.last_contact_seconds, "s ago"),
-            ]
-        }));
-    }
-    (!rows.is_empty())
-        .then(|| grid(&["GLOBAL TABLE", "REGION", "STATE", "LAG", "LAST CONTACT"], rows))
-}
-
-pub(crate) fn findings(tables: &[GlobalTableStatus]) -> Vec<Finding> {
-    let links =
-        tables.iter().flat_map(|table| table.replicas.iter().map(move |link| (table, link)));
-    let found = links.filter_map(|(table, link)| {
-        let lag = link.lag_seconds.filter(|lag| *lag > LAG_SECONDS_MAX);
-        let problem = link
-            .problem
-            .clone()
-            .or_else(|| Some(format!("it is {:.0} s behind {}", lag?, link.region)))?;
-        Some(Severity::Warning.finding(
-            format!("global table {}: {problem}", table.name),
-            "local requests still work; see docs/how-to/region-failure.md",
-        ))
-    });
-    found.collect()
 }
 
 /// A table or Region name, for a URL or a file name.

@@ -89,7 +89,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             tables::update(&link(Patience::Short).await?.api, options).await
         }
         Command::DeleteTable(options) => {
-            tables::delete(&link(Patience::Short).await?.api, options, &tasks).await
+            tables::delete(&link(Patience::Short).await?, options, &tasks).await
         }
         Command::Top(options) => top::run(&link(Patience::Short).await?, options).await,
         Command::Usage(options) => usage::run(&link(Patience::Short).await?.admin, options).await,
@@ -135,7 +135,9 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::Peer(command) => {
             peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
         }
-        Command::Replica(command) => replica::run(&link(Patience::Short).await?, command).await,
+        Command::Replica(command) => {
+            replica::run(&link(Patience::Short).await?, command, &tasks).await
+        }
         Command::Recover(options) => {
             recover::run(&link(Patience::Short).await?.admin, options).await
         }

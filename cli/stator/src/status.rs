@@ -10,7 +10,8 @@ use anyhow::Result;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 use stator_admin_api::{
-    ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics, Severity,
+    ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics,
+    ReplicationStatus, Severity,
 };
 use stator_client::Patience;
 
@@ -31,6 +32,8 @@ pub(crate) struct Seen {
     pub(crate) metrics: Option<MetricsResponse>,
     /// Empty also from a release without global tables.
     global_tables: Vec<GlobalTableStatus>,
+    /// What the rotation of the authority for replication waits for.
+    rotation: Option<String>,
     pub(crate) kubernetes: Option<Objects>,
     /// Why no node could be asked. Only on Kubernetes, where there is more to show.
     silence: Option<String>,
@@ -91,11 +94,13 @@ impl Seen {
             );
             let answer = answer?;
             let cluster = Some(ClusterStatus::deserialize(&answer)?);
-            let global_tables = replication.unwrap_or_default().tables;
+            let ReplicationStatus { tables: global_tables, rotation, .. } =
+                replication.unwrap_or_default();
             anyhow::Ok(Self {
                 answer,
                 cluster,
                 global_tables,
+                rotation,
                 metrics: metrics.ok(),
                 ..Self::default()
             })
@@ -184,7 +189,9 @@ impl Cache {
         };
         Some(Self {
             name: process.name.clone(),
-            is_primary: sum(&["cluster_primary"]) > 0,
+            // A cache without peers has no such metric, and takes writes itself.
+            is_primary: sum(&["cluster_primary"]) > 0
+                || !metrics.contains("stator_dax_cluster_primary"),
             hits: sum(&[
                 "item_cache_hits_total",
                 "query_cache_hits_total",

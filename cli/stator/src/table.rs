@@ -36,6 +36,7 @@ pub(crate) struct Description {
     pub(crate) table_size_bytes: u64,
     pub(crate) global_secondary_indexes: Vec<Index>,
     pub(crate) local_secondary_indexes: Vec<Index>,
+    replicas: Vec<Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -63,7 +64,10 @@ impl Table {
     pub async fn describe(client: &Client, name: String) -> Result<Self> {
         let description = Description::read(&describe_or_explain(client, &name).await?)?;
         description.check_accessible()?;
-        if !matches!(description.table_status.as_str(), "ACTIVE" | "UPDATING") {
+        // A replica that hands over its last writes still serves reads.
+        let is_draining =
+            description.table_status == "DELETING" && !description.replicas.is_empty();
+        if !is_draining && !matches!(description.table_status.as_str(), "ACTIVE" | "UPDATING") {
             bail!("the table {name} is {}", description.table_status);
         }
         let keys =

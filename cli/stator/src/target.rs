@@ -81,7 +81,10 @@ impl Target {
         if let Some(installation) = &self.installation {
             let tls = Box::pin(pod_tls(installation, ca_file)).await?;
             let scheme = if tls.is_some() { "https" } else { "http" };
-            let forward = Box::pin(installation.forward(&self.tasks)).await?;
+            let forward = Box::pin(
+                installation.forward(self.connection.kubernetes.pod.as_deref(), &self.tasks),
+            )
+            .await?;
             let address = |port| Address {
                 url: format!("{scheme}://127.0.0.1:{port}"),
                 name: format!("the pod {}", forward.pod),

@@ -38,8 +38,8 @@ pub use findings::{Action, Commands, Finding, Severity, diagnose};
 pub use maintenance::{Leaving, NotReady, Removal};
 pub use metrics::{MetricsResponse, ProcessMetrics};
 pub use replication::{
-    GlobalTableStatus, LinkState, LocalReplicaState, Peer, REPLICATION_PORT, ReplicaLinkStatus,
-    ReplicationChange, ReplicationStatus,
+    GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, Peer, REPLICATION_PORT,
+    RejoinPreview, RejoinPreviewRequest, ReplicaLinkStatus, ReplicationChange, ReplicationStatus,
 };
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,

@@ -17,6 +17,9 @@ pub struct ReplicationStatus {
     pub peers: Vec<Peer>,
     /// The tables that are global, or have been.
     pub tables: Vec<GlobalTableStatus>,
+    /// What the rotation of this cluster's authority waits for. `None` if no rotation is under way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rotation: Option<String>,
 }
 
 /// What one cluster needs to call and to trust another. It has no secret.
@@ -41,6 +44,12 @@ pub struct GlobalTableStatus {
     pub name: String,
     /// In the Region that answers.
     pub state: LocalReplicaState,
+    /// Why the replica cannot leave its state, and the remedy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// While the replica is leaving: at most this many of its writes have reached no other Region. `None` if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unsent_writes: Option<u64>,
     /// Whether the table may join a table that has items, too.
     pub merge: bool,
     /// The other Regions. A detached table has none.
@@ -52,11 +61,15 @@ pub struct GlobalTableStatus {
     pub settings_from: BTreeMap<String, String>,
 }
 
-/// The state of a global table in the Region that answers. It serves clients in each of them.
+/// The state of a global table in the Region that answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LocalReplicaState {
-    /// The normal state.
+    /// The replica receives its first copy of the items, and serves no requests for them.
+    Copying,
+    /// The normal state, also while other Regions are cut off.
     Replicating,
+    /// The replica is being deleted or disassociated, and waits until other Regions have its writes.
+    Leaving,
     /// Other Regions have seen a later state of this replica. It waits for [`ReplicationChange::Rejoin`].
     Outdated,
     /// It removes the items that were deleted elsewhere. No other Region reads it yet.
@@ -83,8 +96,26 @@ pub struct ReplicaLinkStatus {
     pub lag_seconds: Option<f64>,
     /// `None` without an answer since the last change of the meta group's leader.
     pub last_contact_seconds: Option<f64>,
-    /// What is wrong, and the remedy.
+    /// This Region has every change that the other had made so many seconds ago. Unlike the lag, it grows while a link is idle.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caught_up_seconds: Option<f64>,
+    /// What is wrong in either direction, and the remedy.
     pub problem: Option<String>,
+    /// The kind of `problem`, if programs have a reason to tell it from others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<LinkCause>,
+}
+
+/// A kind of problem between two Regions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkCause {
+    /// The tables do not join, because their shared settings differ.
+    SettingsDiffer,
+    /// The other Region does not receive the changes of this one.
+    NotReceived,
+    /// A cause of a later release.
+    #[serde(other)]
+    Other,
 }
 
 /// The state of one direction between two Regions.
@@ -92,6 +123,8 @@ pub struct ReplicaLinkStatus {
 pub enum LinkState {
     /// This Region follows the other's change log.
     Active,
+    /// This Region works through a backlog of the other's changes.
+    CatchingUp,
     /// One of the two Regions is copying the other's items for the first time.
     Creating,
     /// This Region compares its items with the other's.
@@ -108,7 +141,7 @@ pub enum LinkState {
     Unknown,
 }
 
-/// The body of `POST /v1/tables/{name}/replication`. No action deletes a table, or creates one.
+/// The body of `POST /v1/tables/{name}/replication`. No action creates a table, or deletes one that no client has asked to delete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "camelCase", deny_unknown_fields)]
 pub enum ReplicationChange {
@@ -127,6 +160,8 @@ pub enum ReplicationChange {
     },
     /// Ends replication in this Region.
     Detach,
+    /// Completes the deletion or disassociation of a leaving replica, although other Regions may lack its writes.
+    Force,
     /// Brings back a table that was restored, rolled back or detached.
     #[serde(rename_all = "camelCase")]
     Rejoin {
@@ -137,4 +172,32 @@ pub enum ReplicationChange {
         #[serde(default)]
         keep_items: bool,
     },
+}
+
+/// The body of `POST /v1/tables/{name}/replication/preview`, which changes nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub struct RejoinPreviewRequest {
+    /// The Region with whose table to compare.
+    pub region: String,
+    /// [`RejoinPreview::next`] of the previous answer. Absent in the first request.
+    pub from: Option<Vec<u8>>,
+}
+
+/// What a rejoin would do to one part of a table, judged by one other Region.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RejoinPreview {
+    /// Items that would be removed here, because the other Region has the tombstone of their deletion.
+    pub deleted: u64,
+    /// Items that would be removed here, because the other Region has provably had them, and has them no more.
+    pub pruned: u64,
+    /// Items that would be added or replaced here.
+    pub received: u64,
+    /// Items and deletions of this Region that would take effect in the other one.
+    pub sent: u64,
+    /// The shared settings that would change here, each with its values in both Regions.
+    pub settings: Vec<String>,
+    /// Where the next request continues. `None` at the end of the table.
+    pub next: Option<Vec<u8>>,
 }

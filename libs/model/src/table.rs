@@ -25,7 +25,9 @@ pub use index::{
     IndexName, IndexStatus, LocalSecondaryIndex, NewGlobalSecondaryIndex, NewLocalSecondaryIndex,
     Projection, ProjectionType,
 };
-pub use replica::{GLOBAL_TABLE_VERSION, ReadUnitsOverride, ReplicaDescription, ReplicaStatus};
+pub use replica::{
+    GLOBAL_TABLE_VERSION, ReadUnitsOverride, ReplicaDescription, ReplicaIndex, ReplicaStatus,
+};
 pub use settings::{SseSpecification, StreamSpecification, StreamViewType, Tag, WarmThroughput};
 
 /// The settings of a table.

@@ -60,6 +60,38 @@ impl ReplicaUpdate {
         from_json(body)
     }
 
+    /// Returns the update that gives a new replica in `region` the settings of `source`, which is a result of [`describe_replica`].
+    ///
+    /// # Errors
+    /// SerializationException.
+    pub fn inherited(source: &Value, region: &str) -> Result<Self, Error> {
+        let update = |owner: &Value, member: &str| {
+            let settings = owner.get(member)?;
+            Some(json!({
+                "MinimumUnits": settings.get("MinimumUnits")?,
+                "MaximumUnits": settings.get("MaximumUnits")?,
+                "ScalingPolicyUpdate": list(settings, "ScalingPolicies").next(),
+            }))
+        };
+        let indexes = Vec::from_iter(list(source, "GlobalSecondaryIndexes").map(|index| {
+            json!({
+                "IndexName": text(index, "IndexName"),
+                "ProvisionedReadCapacityAutoScalingUpdate": update(index, "ProvisionedReadCapacityAutoScalingSettings"),
+                "ProvisionedWriteCapacityAutoScalingUpdate": update(index, "ProvisionedWriteCapacityAutoScalingSettings"),
+            })
+        }));
+        let body = json!({
+            "ProvisionedWriteCapacityAutoScalingUpdate": update(source, "ReplicaProvisionedWriteCapacityAutoScalingSettings"),
+            "GlobalSecondaryIndexUpdates": indexes,
+            "ReplicaUpdates": [{
+                "RegionName": region,
+                "ReplicaProvisionedReadCapacityAutoScalingUpdate": update(source, "ReplicaProvisionedReadCapacityAutoScalingSettings"),
+                "ReplicaGlobalSecondaryIndexUpdates": indexes,
+            }],
+        });
+        Self::parse(body.to_string().as_bytes())
+    }
+
     /// Returns those of the table's `regions` that the update changes.
     ///
     /// # Errors

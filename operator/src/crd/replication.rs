@@ -28,7 +28,7 @@ pub struct LocalReplicaStatus {
 pub struct PeerStatus {
     /// Name of the Region.
     pub region_name: String,
-    /// `Active`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.
+    /// `Active`, `CatchingUp`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.
     pub state: String,
     /// How far the local replica is behind, rounded down to one significant digit.
     #[serde(skip_serializing_if = "Option::is_none")]

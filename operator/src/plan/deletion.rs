@@ -1,6 +1,8 @@
 //! Decides what to do for a `Table` that is being deleted. Its data is retained, unless an annotation says `delete` and nothing
 //! speaks against that.
 
+use stator_admin_api::LocalReplicaState;
+
 use super::{
     EventDraft, Health,
     table::{
@@ -114,7 +116,13 @@ fn delete(observed: &TableObservation, table: &ServiceTable) -> TablePlan {
         reason: "Deleting",
         message: format!("table {table_name} is being deleted"),
     };
-    if table.status != "ACTIVE" {
+    // A replica that is copying or outdated may never become active.
+    let global = observed.global.as_ref();
+    let is_idle_replica = global.is_some_and(|global| global.state != LocalReplicaState::Leaving)
+        && table.status != "DELETING";
+    if table.status != "ACTIVE" && !is_idle_replica {
+        let health =
+            global.and_then(|global| super::replication::holdup(global, false)).unwrap_or(health);
         return TablePlan::new(TableStep::Report, health).again(SOON);
     }
     if !table.deletion_protection_enabled {
@@ -308,6 +316,30 @@ mod tests {
             },
             TableStep::RemoveFinalizer,
             "DataRetained",
+        );
+    }
+
+    #[test]
+    fn a_replica_that_never_becomes_active_is_deleted_and_one_that_cannot_drain_says_so() {
+        let replica = |status: &'static str, state, problem: Option<&'static str>| {
+            move |observed: &mut TableObservation| {
+                observed.service = ServiceState::Present(
+                    ServiceTable { status: status.to_owned(), ..orders_in_service() }.into(),
+                );
+                let problem = problem.map(str::to_owned);
+                observed.global = Some(stator_admin_api::GlobalTableStatus {
+                    state,
+                    problem,
+                    ..Default::default()
+                });
+            }
+        };
+        let delete = TableStep::Delete { table_name: "orders".to_owned() };
+        check(replica("CREATING", LocalReplicaState::Copying, None), delete, "Deleting");
+        check(
+            replica("DELETING", LocalReplicaState::Leaving, Some("cut")),
+            TableStep::Report,
+            "WritesNotReplicated",
         );
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     names::StorageNames,
 };
 
-pub use self::report::{describe_replicas, event, recheck_after};
+pub use self::report::{describe_replicas, event, holdup, recheck_after};
 
 /// What a manifest asks for.
 #[derive(Clone, Debug, Default)]
@@ -163,11 +163,12 @@ fn has_replica(table: &GlobalTableStatus, region: &str) -> bool {
     table.replicas.iter().any(|link| link.region == region)
 }
 
-/// Whether the table is a replica of a global table, and is not detached.
+/// Whether the table is a replica of a global table, and is neither detached nor leaving. A detach would cancel a deletion.
 pub fn is_attached(table_name: &str, live: &ReplicationStatus) -> bool {
-    live.tables
-        .iter()
-        .any(|table| table.name == table_name && table.state != LocalReplicaState::Detached)
+    live.tables.iter().any(|table| {
+        table.name == table_name
+            && !matches!(table.state, LocalReplicaState::Detached | LocalReplicaState::Leaving)
+    })
 }
 
 /// The clusters of a Region in which a `Table` declares this table, each with the oldest such object.

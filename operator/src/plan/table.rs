@@ -384,6 +384,10 @@ fn converge(observed: &TableObservation) -> TablePlan {
                 reason: "TableNotActive",
                 message: format!("table {name} is {}", table.status),
             };
+            let global = observed.global.as_ref();
+            let holdup =
+                global.and_then(|global| super::replication::holdup(global, is_serving(table)));
+            let health = holdup.unwrap_or(health);
             TablePlan::new(TableStep::Report, health).service(table).again(SOON)
         }
         ServiceState::Present(table) => change(observed, table, read_only),

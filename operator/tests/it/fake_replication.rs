@@ -44,7 +44,9 @@ impl FakeReplication {
                     table.state = LocalReplicaState::Detached;
                     table.replicas.clear();
                 }
-                ReplicationChange::Rejoin { .. } => panic!("only a person may order a rejoin"),
+                ReplicationChange::Rejoin { .. } | ReplicationChange::Force => {
+                    panic!("only a person may order this")
+                }
             }
             own.tables.push(table);
         });

@@ -92,6 +92,12 @@ impl Admin {
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
             .route("/v1/usage", OfTables, get(figures::usage))
             .route("/v1/tables/{name}/replication", ManageReplication, post(replication::change))
+            .route(
+                "/v1/tables/{name}/replication/preview",
+                ManageReplication,
+                post(replication::preview),
+            )
+            .route("/v1/replication/rotate", ManageReplication, post(replication::rotate))
             .route("/v1/replication", Read, get(replication::status))
             .route("/v1/replication/identity", ManageReplication, post(replication::identity))
             .route("/v1/peers", ManageReplication, post(replication::add_peer))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_catalog::Table;
+use stator_catalog::life::Need;
 use stator_catalog::message::ControlOperation;
 use stator_model::error::ApiError;
 use stator_model::key::PrimaryKey;
@@ -25,18 +26,16 @@ const NEWEST_WITHIN: Duration = Duration::from_secs(4);
 /// ResourceNotFoundException, or a 500 when the newest catalog is out of reach.
 pub(super) async fn active_table(call: &Call<'_>, given: &str) -> Result<Arc<Table>, ApiError> {
     let name = call.table_name(given)?;
-    if let Some(table) =
-        call.database.cluster.catalog().table(name).filter(|table| table.is_active())
-    {
+    let find = || {
+        let table = call.database.cluster.catalog().table(name).filter(|table| table.is_active());
+        let table = table.ok_or_else(ApiError::not_found)?;
+        table.check_serves(Need::Read).map(|()| table)
+    };
+    if let Ok(table) = find() {
         return Ok(table);
     }
     call.database.cluster.barrier(call.deadline).await?;
-    call.database
-        .cluster
-        .catalog()
-        .table(name)
-        .filter(|table| table.is_active())
-        .ok_or_else(ApiError::not_found)
+    find()
 }
 
 /// Brings this node's catalog up to date for a control-plane read. When the meta group has no leader within

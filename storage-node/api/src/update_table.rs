@@ -12,7 +12,7 @@ use super::request::change_table;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = UpdateTableRequest::parse(gate.body())?;
-    if !request.replica_updates.is_empty() {
+    if !request.replica_updates.is_empty() || request.disassociation_protection_enabled.is_some() {
         let call = gate.authorize_table(
             Operation::UpdateTable.action(),
             gate.table_name(&request.table_name)?,
@@ -32,6 +32,7 @@ fn authorize_replicas(gate: &Gate<'_>, request: &UpdateTableRequest) -> Result<(
             (&update.create, "dynamodb:CreateTableReplica"),
             (&update.update, Operation::UpdateTable.action()),
             (&update.delete, "dynamodb:DeleteTableReplica"),
+            (&update.disassociate, "dynamodb:DisassociateTableReplica"),
         ] {
             if let Some(replica) = replica {
                 gate.authorize_with(

@@ -66,6 +66,9 @@ pub struct TableRecord {
     /// The table's own Region, if the table is global. An item without an origin has the version of a write there at its timestamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub global_region: Option<String>,
+    /// The other Regions in which the table has a replica. Release 0.3 neither writes nor reads it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replica_regions: Vec<String>,
 }
 
 impl TableRecord {
@@ -86,6 +89,7 @@ impl TableRecord {
             time_to_live: None,
             recovery_days: None,
             global_region: None,
+            replica_regions: Vec::new(),
         }
     }
 

@@ -13,6 +13,7 @@ pub mod deleted;
 pub mod frozen;
 pub mod groups;
 pub mod keyring;
+pub mod life;
 pub mod message;
 mod pace;
 mod refusal;

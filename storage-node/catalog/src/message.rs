@@ -151,6 +151,8 @@ pub enum DataRequest {
     Figures(figures::FiguresRequest),
     /// Return the UpdateTableReplicaAutoScaling request that you hold under this id. Since format level 3.
     ScalingUpdate(u128),
+    /// Call another Region for me. Since format level 4.
+    RegionCall(global::RegionCall),
 }
 
 /// The answer of another node.
@@ -221,6 +223,8 @@ pub enum DataAnswer {
     Figures(figures::FiguresAnswer),
     /// To `ScalingUpdate`: the request body, JSON.
     ScalingUpdate(Option<Bytes>),
+    /// To `RegionCall`: the Region's encoded answer, or why there is none.
+    RegionCall(Result<Bytes, String>),
 }
 
 /// Why a node did not do what it was asked.

@@ -107,6 +107,9 @@ impl Database {
             DataRequest::ScalingUpdate(id) => {
                 Ok(DataAnswer::ScalingUpdate(self.global.scaling_updates.get(id)))
             }
+            DataRequest::RegionCall(call) => {
+                Ok(DataAnswer::RegionCall(self.global.call_for_peer(call).await))
+            }
             DataRequest::Scrub(ask) => scrubber.scrub_for_peer(ask).await.map(DataAnswer::Scrub),
             DataRequest::Store(ask) => Box::pin(backups.store_for_router(ask)).await.map(done),
             DataRequest::Global(ask) => {

@@ -58,10 +58,13 @@ impl FormatLevel {
     pub const AUTO_SCALING: Self = Self(3);
     /// Usage, and questions to other nodes about hot keys and item collections.
     pub const FIGURES: Self = Self(3);
+    /// A replica of a global table drains before it goes, and remembers which writes it may have missed. The authority for
+    /// replication is encrypted, and can be rotated.
+    pub const REPLICA_LIFE: Self = Self(4);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
 
     /// The level with this number; there is none below [`FormatLevel::FIRST`].
     #[must_use]

@@ -37,6 +37,14 @@ pub enum Fault {
     NothingRelayed,
     /// A restored Region keeps the items whose tombstones are gone.
     NothingPruned,
+    /// A Region deletes every item that another one reports as expired.
+    ExpiriesTrusted,
+    /// A Region that was restored claims to have had the writes that it has lost.
+    GapsIgnored,
+    /// A deleted replica goes without waiting for its writes to arrive elsewhere.
+    NothingDrained,
+    /// The version of a write is its commit timestamp, even if that lies in the future.
+    VersionsFromTheFuture,
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -30,6 +30,8 @@ pub struct Checked {
     partition: PartitionRow,
     /// Never over.
     known: Known,
+    /// The leader's wall clock at the check.
+    wall_time: Hlc,
 }
 
 /// A checked partition of a table, and who reads its changes.
@@ -44,6 +46,8 @@ pub struct LedPartition {
     partition: PartitionRow,
     /// The next write has to make the partition known to its group.
     is_new: bool,
+    /// The leader's wall clock when it checked the partition.
+    pub(super) wall_time: Hlc,
 }
 
 /// A change of one item, decided. Before and after differ, except in a global table.
@@ -104,7 +108,10 @@ impl Leader {
         match self.known(partition.partition_id)? {
             Known::Ended(_) | Known::Retired => Err(Refusal::StaleRoute),
             Known::Open { epoch, .. } if epoch != partition.epoch => Err(Refusal::StaleRoute),
-            known => Ok(Checked { partition: partition.clone(), known }),
+            known => {
+                let wall_time = self.local.replica.handle.wall_time();
+                Ok(Checked { partition: partition.clone(), known, wall_time })
+            }
         }
     }
 }
@@ -152,7 +159,8 @@ impl Checked {
         };
         // A table gets its key together with a new version of its readers, so this catalog has the key.
         let key = catalog.table_key(table.storage_id())?;
-        Ok(LedPartition { table, readers, key, partition: self.partition.clone(), is_new })
+        let (partition, wall_time) = (self.partition.clone(), self.wall_time);
+        Ok(LedPartition { table, readers, key, partition, is_new, wall_time })
     }
 
     /// Returns the changes that store migrated entries in this partition. No reader is told, because those of the source know them.
@@ -318,7 +326,7 @@ impl LedPartition {
     pub fn assumed(table: Arc<Table>, is_new: bool) -> Self {
         let readers = Arc::new(table.row.readers());
         let partition = table.row.partitions.first().expect("a table has a partition").clone();
-        Self { table, readers, key: TableKey::default(), partition, is_new }
+        Self { table, readers, key: TableKey::default(), partition, is_new, wall_time: Hlc::ZERO }
     }
 }
 

@@ -14,7 +14,11 @@ use stator_table::version::{RegionId, Tombstone, Version};
 use stator_types::{Append, Cause, EngineWrite, Hlc};
 
 use super::changes::Changes;
+use super::faults::{self, Fault};
 use super::partition::{DecidedChange, LedPartition};
+
+/// A commit timestamp that is further ahead of the wall clock does not become a version.
+const AHEAD_MILLIS_MAX: u64 = 250;
 
 impl LedPartition {
     /// Returns the table's global row. `None` until the partition has been told that its table is global.
@@ -49,12 +53,13 @@ impl LedPartition {
         if change.cause == Cause::Ttl {
             return previous.map(Version::expired);
         }
-        // The write must also beat a tombstone that is gone here, and still exists in another Region.
-        Some(Version::after(
-            previous,
-            change.hlc.max(Hlc::of_millis(global.horizon_millis)),
-            region,
-        ))
+        // A group's timestamps stay in the future after a wrong clock was corrected. They would beat later writes of other Regions.
+        let is_ahead = change.hlc.millis() > self.wall_time.millis() + AHEAD_MILLIS_MAX;
+        let is_ahead = is_ahead && !faults::has(Fault::VersionsFromTheFuture);
+        let now = if is_ahead { self.wall_time } else { change.hlc };
+        // The write must beat a tombstone that is gone here, and must not look like one that has been delivered.
+        let floor = global.horizon_millis.max(global.member(&global.region).delivered_millis);
+        Some(Version::after(previous, now.max(Hlc::of_millis(floor)), region))
     }
 
     /// Encodes an item for the engine. Leaves out a version that follows from the commit timestamp.

@@ -348,6 +348,12 @@ impl GroupHandle {
         self.inner.progress.next_hlc(Hlc::at(self.inner.clock.now()))
     }
 
+    /// Returns the time of this node's wall clock.
+    #[must_use]
+    pub fn wall_time(&self) -> Hlc {
+        Hlc::at(self.inner.clock.now())
+    }
+
     /// The greatest time applied or issued in this group. It lies in the future if a clock was ahead.
     #[must_use]
     pub fn last_hlc(&self) -> Hlc {

@@ -10,4 +10,4 @@ pub(crate) mod restored_as_of;
 mod second_store;
 mod settings;
 pub(crate) mod store_faults;
-mod versions;
+pub(crate) mod versions;

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use http::header::{CONNECTION, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -18,7 +19,6 @@ use stator_global::{RegionError, RegionTransport};
 use stator_kit::clock::WallClock;
 use stator_kit::http::{ClientOptions, HttpClient, HttpServer, ServerOptions, read_body};
 use stator_kit::task::TaskOwner;
-use stator_kit::tls::issue::CertificateAuthority;
 use stator_kit::tls::paired;
 use stator_kit::tls::paired::Pairing;
 use stator_table::version::RegionId;
@@ -34,6 +34,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// To one Region. Each table keeps one call open, and four more during a comparison.
 const CALLS_MAX: usize = 4_096;
 const RENEW_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+const HINT: &str = "check --replication-listen there, the clocks, and that each side has the other's current peer file";
 
 tokio::task_local! {
     /// The Region that the handshake of this task's connection has authenticated.
@@ -53,6 +54,8 @@ pub(super) struct ReplicationPort {
 struct Paired {
     region: String,
     row: PeerRow,
+    /// The certificate of this cluster's authority that has issued this node's.
+    authority: String,
     tls: Pairing,
     issued: Instant,
     /// The time from which the certificate is valid.
@@ -83,7 +86,11 @@ impl ReplicationPort {
             async move {
                 let answered = port.answer(request).await;
                 let mut response = Response::new(Full::new(answered.clone().unwrap_or_default()));
-                *response.status_mut() = answered.err().unwrap_or(StatusCode::OK);
+                if let Err(status) = answered {
+                    *response.status_mut() = status;
+                    // After a rotation, only a new handshake shows whether the caller is still trusted.
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
                 response
             }
         });
@@ -141,7 +148,7 @@ impl ReplicationPort {
         Some((caller.tls.clone(), caller))
     }
 
-    /// Returns the pairing with `region`. Issues a new certificate when the peer's row has changed, once a day, and when the clock
+    /// Returns the pairing with `region`. Issues a new certificate when the peer's row or the authority has changed, once a day, and when the clock
     /// has been corrected.
     fn paired(&self, region: &str) -> Result<Arc<Paired>, RegionError> {
         let database = self
@@ -152,22 +159,21 @@ impl ReplicationPort {
         all.retain(|region, held| {
             let age = self.clock.now().duration_since(held.dated);
             own.peers.get(region) == Some(&held.row)
+                && own.certificate == held.authority
                 && age.is_ok_and(|age| age.max(held.issued.elapsed()) < RENEW_AFTER)
         });
         if let Some(held) = all.get(region) {
             return Ok(Arc::clone(held));
         }
         let row = own.peers.get(region).ok_or(RegionError::NotPaired)?.clone();
-        let tls = CertificateAuthority::from_pem(&own.certificate, &own.key)
-            .and_then(|authority| {
-                Pairing::new(
-                    &authority,
-                    &label(database.cluster.region()),
-                    &row.certificate,
-                    self.clock.now(),
-                )
-            })
-            .map_err(|error| RegionError::Unreachable(cause(&error)))?;
+        let authority = database.global.authority(&own).map_err(RegionError::Unreachable)?;
+        let tls = Pairing::new(
+            &authority,
+            &label(database.cluster.region()),
+            &row.certificate,
+            self.clock.now(),
+        )
+        .map_err(|error| RegionError::Unreachable(cause(&error)))?;
         let options = ClientOptions {
             tls: Some(tls.client.clone()),
             response_bytes_max: ANSWER_SIZE_BYTES_MAX,
@@ -179,6 +185,7 @@ impl ReplicationPort {
         let paired = Arc::new(Paired {
             region: region.to_owned(),
             row,
+            authority: own.certificate.clone(),
             tls,
             issued: Instant::now(),
             dated: self.clock.now(),
@@ -202,40 +209,66 @@ impl RegionTransport for ReplicationPort {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Bytes, RegionError>> {
         Box::pin(async move {
-            let paired = self.paired(region)?;
-            let (turn, addresses) = (paired.turn.load(Ordering::Relaxed), &paired.row.addresses);
-            let address =
-                addresses.get(turn % addresses.len().max(1)).ok_or(RegionError::NotPaired)?;
-            let answer = paired.send(address, request, deadline).await;
-            // A node that is cut off from its own cluster still answers here.
-            if answer.as_ref().map_or(true, stator_global::protocol::is_failure) {
-                paired.turn.store(turn.wrapping_add(1), Ordering::Relaxed);
+            let mut is_retry = false;
+            loop {
+                let paired = self.paired(region)?;
+                let (turn, addresses) =
+                    (paired.turn.load(Ordering::Relaxed), &paired.row.addresses);
+                let address =
+                    addresses.get(turn % addresses.len().max(1)).ok_or(RegionError::NotPaired)?;
+                let answer = paired.send(address, request.clone(), deadline).await;
+                if matches!(answer, Err(Failure::Distrusted))
+                    && !std::mem::replace(&mut is_retry, true)
+                {
+                    // The Region's certificates for this cluster have changed since the handshakes of the open connections.
+                    self.paired.lock().retain(|_, held| !Arc::ptr_eq(held, &paired));
+                    continue;
+                }
+                // A node that is cut off from its own cluster still answers here.
+                if answer.as_ref().map_or(true, stator_global::protocol::is_failure) {
+                    paired.turn.store(turn.wrapping_add(1), Ordering::Relaxed);
+                }
+                return answer
+                    .map_err(|failure| RegionError::Unreachable(format!("{address}: {failure}")));
             }
-            answer.map_err(|reason| RegionError::Unreachable(format!("{address}: {reason}")))
         })
     }
 }
 
+/// Why a call to one address of a Region has no answer.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("403 Forbidden; {HINT}")]
+    Distrusted,
+    #[error("{0}; {HINT}")]
+    Status(StatusCode),
+    #[error("{0}; if it is up, {HINT}")]
+    Transport(String),
+    #[error("the answer is damaged or too large")]
+    Damaged,
+}
+
 impl Paired {
-    async fn send(&self, address: &str, body: Bytes, deadline: Instant) -> Result<Bytes, String> {
-        const HINT: &str = "check --replication-listen there, and that each side has the other's current peer file";
+    async fn send(&self, address: &str, body: Bytes, deadline: Instant) -> Result<Bytes, Failure> {
         let request = Request::post(format!("https://{address}{PATH}"))
             .body(body)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| Failure::Transport(error.to_string()))?;
         let response = self
             .client
             .send(request, deadline)
             .await
-            .map_err(|error| format!("{}; if it is up, {HINT}", cause(&error)))?;
-        if !response.status().is_success() {
-            return Err(format!("{}; {HINT}", response.status()));
+            .map_err(|error| Failure::Transport(cause(&error)))?;
+        match response.status() {
+            StatusCode::FORBIDDEN => return Err(Failure::Distrusted),
+            status if !status.is_success() => return Err(Failure::Status(status)),
+            _ => {}
         }
         let sized = lz4_flex::block::uncompressed_size(response.body())
             .ok()
             .filter(|(size, _)| *size <= ANSWER_SIZE_BYTES_MAX);
         let answer =
             sized.and_then(|(size, compressed)| lz4_flex::decompress(compressed, size).ok());
-        answer.map(Bytes::from).ok_or_else(|| "the answer is damaged or too large".to_owned())
+        answer.map(Bytes::from).ok_or(Failure::Damaged)
     }
 }
 

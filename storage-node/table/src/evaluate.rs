@@ -30,6 +30,14 @@ pub struct WriteOperation {
     pub return_item_on_failure: bool,
 }
 
+impl WriteOperation {
+    /// Whether the write has the same effect whatever the item was: a put or a deletion without a condition.
+    #[must_use]
+    pub fn is_blind(&self) -> bool {
+        self.condition.is_none() && !matches!(self.action, WriteAction::Update { .. })
+    }
+}
+
 /// What a write does to its item.
 #[derive(Debug)]
 pub enum WriteAction {

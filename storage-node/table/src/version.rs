@@ -49,6 +49,20 @@ impl Version {
         Self { is_expiry: true, ..self }
     }
 
+    /// Returns the least version above this write and its expiry. It loses to every later write.
+    ///
+    /// It steps in the Region's id, because a later write may have the very next timestamp.
+    #[must_use]
+    pub fn successor(self) -> Self {
+        Self::new(Hlc(self.timestamp), RegionId(self.region.0.saturating_add(1)))
+    }
+
+    /// Whether `region` made the write that this version, or a chain of its successors, stands for.
+    #[must_use]
+    pub fn is_from(self, region: RegionId) -> bool {
+        self.region.0.wrapping_sub(region.0) <= u64::from(u32::MAX)
+    }
+
     /// Returns the physical part of the timestamp, in milliseconds since 1970.
     #[must_use]
     pub fn millis(self) -> u64 {

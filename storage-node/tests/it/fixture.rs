@@ -72,8 +72,8 @@ async fn the_volume_of_commit_008d308_opens_whole() {
     compare(&changed, &contents::read(&client, node.api).await);
 
     let (raised, said) = raise_by_command(node.api, &[]);
-    assert!(raised && said.contains("writes formats of level 3"), "{said}");
-    assert_eq!(volume_level(&volume), 3);
+    assert!(raised && said.contains("writes formats of level 4"), "{said}");
+    assert_eq!(volume_level(&volume), 4);
     compare(&changed, &contents::read(&client, node.api).await);
     node.kill();
     node.start();

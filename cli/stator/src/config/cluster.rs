@@ -82,9 +82,9 @@ pub struct DrainOptions {
 /// The flags of `stator choose-state`.
 #[derive(Debug, Args)]
 pub struct ChooseStateOptions {
-    /// The node whose history continues. Required only if the cluster has two histories.
+    /// The node whose side continues. Required only if the nodes have diverged into two histories.
     pub node: Option<String>,
-    /// Erase the data of nodes that have another history or do not answer. Their replicas are rebuilt.
+    /// Give up the data of nodes that have diverged, have an empty volume or do not answer. Their replicas are rebuilt.
     #[arg(long)]
     pub discard: bool,
 }

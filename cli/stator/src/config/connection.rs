@@ -55,6 +55,9 @@ pub struct KubernetesOptions {
     /// The name of the StorageCluster. Default: the only one in the namespace, or `default`.
     #[arg(long, global = true, value_name = "NAME", help_heading = "Kubernetes")]
     pub cluster: Option<String>,
+    /// The storage pod to ask. Default: any ready one.
+    #[arg(long, global = true, value_name = "NAME", help_heading = "Kubernetes")]
+    pub pod: Option<String>,
     /// The context of the kubeconfig.
     #[arg(long, global = true, help_heading = "Kubernetes")]
     pub context: Option<String>,

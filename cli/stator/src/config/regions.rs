@@ -28,6 +28,12 @@ pub enum PeerCommand {
         /// Its peer file, or - for standard input.
         file: PathBuf,
     },
+    /// Replace this cluster's authority in all paired Regions, while replication goes on. Earlier copies of its volumes then read nothing.
+    Rotate {
+        /// Wait up to this many seconds. The rotation continues afterwards.
+        #[arg(long, value_name = "SECONDS", default_value = "60")]
+        wait: u32,
+    },
     /// List the paired Regions.
     List,
     /// Stop trusting a Region. Its tables stay replicas until `stator replica remove`.
@@ -53,7 +59,7 @@ pub enum ReplicaCommand {
     Status {
         /// Only this table.
         table: Option<String>,
-        /// Wait up to this many seconds until all replicas are active.
+        /// Wait up to this many seconds until this Region has every change that the others have made so far.
         #[arg(long, value_name = "SECONDS", default_value = "0")]
         wait: u32,
         /// The output format.
@@ -80,7 +86,16 @@ pub enum ReplicaCommand {
         /// The table.
         table: String,
     },
-    /// Bring back a table that was restored, rolled back or detached. It loses the items that other Regions have deleted.
+    /// Complete the deletion or disassociation of this Region's replica, and give up the writes that no other Region has.
+    Force {
+        /// The table.
+        table: String,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Bring back a table that was restored, rolled back or detached. It loses the items that other Regions have deleted, and adopts
+    /// their settings.
     Rejoin {
         /// The table.
         table: String,
@@ -90,6 +105,9 @@ pub enum ReplicaCommand {
         /// Keep old items that the other Regions lack. Use it in one Region if all were restored.
         #[arg(long)]
         keep_items: bool,
+        /// Only count what would change.
+        #[arg(long, conflicts_with = "keep_items")]
+        dry_run: bool,
     },
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Kubectl {
 
 impl Kubectl {
     pub(super) fn new(options: &KubernetesOptions) -> Self {
-        let KubernetesOptions { namespace, cluster: _, context, kubeconfig } = options;
+        let KubernetesOptions { namespace, cluster: _, context, kubeconfig, pod: _ } = options;
         let mut flags = Vec::new();
         if let Some(path) = kubeconfig {
             let mut flag = OsString::from("--kubeconfig=");

@@ -21,6 +21,7 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
         })),
     }
     found.extend(crate::replica::findings(&seen.global_tables));
+    found.extend(seen.rotation.as_deref().map(crate::replica::rotation_finding));
     found.sort_by_key(|finding| finding.severity);
     found
 }

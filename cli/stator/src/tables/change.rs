@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use serde_json::{Value, json};
 use stator_client::Client;
 use stator_kit::task::TaskOwner;
@@ -10,9 +10,10 @@ use stator_model::ErrorCode;
 
 use super::requests::{self, Step};
 use crate::config::{CreateTableOptions, DeleteTableOptions, UpdateTableOptions};
-use crate::output::say;
+use crate::output::{harmless, say};
 use crate::table::{Description, describe, describe_or_explain};
-use crate::{confirm, wait};
+use crate::target::Link;
+use crate::{confirm, replica, wait};
 
 pub(crate) async fn create(client: &Client, options: CreateTableOptions) -> Result<ExitCode> {
     run_steps(client, &options.table, requests::create(&options)?).await
@@ -34,11 +35,11 @@ pub(crate) async fn update(client: &Client, options: UpdateTableOptions) -> Resu
 }
 
 pub(crate) async fn delete(
-    client: &Client,
+    link: &Link,
     options: DeleteTableOptions,
     tasks: &TaskOwner,
 ) -> Result<ExitCode> {
-    let DeleteTableOptions { table, yes } = options;
+    let (DeleteTableOptions { table, yes }, client) = (options, &link.api);
     let before = describe_or_explain(client, &table).await?;
     if !yes {
         confirm::deletion(&format!("the table {table} with all its items"), client, tasks).await?;
@@ -47,20 +48,50 @@ pub(crate) async fn delete(
     let is_gone = async || match describe(client, &table).await {
         Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => Ok(true),
         // The operator creates the table again if it has a manifest.
-        now => Ok(now?.get("TableId") != before.get("TableId")),
+        Ok(now) if now.get("TableId") != before.get("TableId") => Ok(true),
+        Ok(now) => {
+            if replication_problem(&now).is_some() {
+                check_draining(link, &table, &now).await?;
+            }
+            Ok(false)
+        }
+        Err(error) => Err(error.into()),
     };
     wait::until(&format!("table {table} is deleted"), is_gone).await?;
     say(&format!("table {table} deleted"));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Also waits for the table's global indexes.
+/// Returns why changes do not pass between a described table and one of its replicas.
+fn replication_problem(described: &Value) -> Option<&str> {
+    let replicas = described.get("Replicas")?.as_array()?;
+    replicas.iter().find_map(|replica| replica.get("ReplicaStatusDescription")?.as_str())
+}
+
+/// Fails if a deleted replica cannot hand its writes to the other Regions.
+async fn check_draining(link: &Link, table: &str, described: &Value) -> Result<()> {
+    let problem = match replica::table_status(&link.admin, table).await {
+        Ok(status) => status.and_then(|status| status.problem),
+        Err(_) => replication_problem(described)
+            .map(|problem| format!("{problem}; see `stator replica status {table}`")),
+    };
+    problem.map_or(Ok(()), |problem| bail!("the table stays DELETING: {}", harmless(&problem)))
+}
+
+/// Also waits for the table's global indexes. A replica that only a person or another Region can make active ends the wait.
 pub(crate) async fn wait_until_active(client: &Client, table: &str) -> Result<()> {
     let is_active = async || {
-        let table = Description::read(&describe_or_explain(client, table).await?)?;
+        let described = describe_or_explain(client, table).await?;
+        let table = Description::read(&described)?;
         table.check_accessible()?;
         let indexes = table.indexes().filter_map(|index| index.index_status.as_ref());
-        Ok(indexes.chain([&table.table_status]).all(|status| status == "ACTIVE"))
+        let held_up = replication_problem(&described).filter(|_| table.table_status == "UPDATING");
+        let is_done = indexes.into_iter().all(|status| status == "ACTIVE")
+            && (table.table_status == "ACTIVE" || held_up.is_some());
+        if let Some(problem) = held_up.filter(|_| is_done) {
+            say(&format!("the table stays UPDATING: {}", harmless(problem)));
+        }
+        Ok(is_done)
     };
     wait::until(&format!("table {table} is active"), is_active).await
 }

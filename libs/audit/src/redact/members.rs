@@ -8,6 +8,7 @@ const DYNAMODB_REQUESTS: &str = "\
     attributeDefinitions attributeName attributeType backupArn backupName backupType billingMode \
     billingModeOverride bulkOperationArn clientToken confirmRemoveSelfResourceAccess \
     contributorInsightsAction create delete deletionProtectionEnabled dimensions \
+    disassociate disassociationMode disassociationProtectionEnabled \
     distanceFunction enabled exclusiveStartBackupArn exclusiveStartShardId \
     exclusiveStartStreamArn exclusiveStartTableName expectedRevisionId exportArn exportFormat \
     exportFromTime exportTime exportToTime exportType exportViewType \

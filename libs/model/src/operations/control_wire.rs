@@ -39,6 +39,8 @@ pub(crate) struct ControlWire {
     pub(crate) resource_policy: Option<String>,
     /// UpdateTable only.
     pub(crate) replica_updates: Option<Vec<ReplicaUpdate>>,
+    /// UpdateTable only.
+    pub(crate) disassociation_protection_enabled: Option<bool>,
     tags: Option<Vec<TagWire>>,
     billing_mode: Option<String>,
     provisioned_throughput: Option<ThroughputWire>,
@@ -52,13 +54,12 @@ pub(crate) struct ControlWire {
 }
 
 /// The members that this version does not support.
-const NOT_SUPPORTED: [&str; 6] = [
+const NOT_SUPPORTED: [&str; 5] = [
     "GlobalTableWitnessUpdates",
     "VectorIndexes",
     "VectorIndexUpdates",
     "GlobalTableSourceArn",
     "GlobalTableSettingsReplicationMode",
-    "DisassociationProtectionEnabled",
 ];
 
 impl Members for ControlWire {
@@ -93,6 +94,9 @@ impl Members for ControlWire {
             "Tags" => self.tags = value.structures()?,
             "ResourcePolicy" => self.resource_policy = value.text()?,
             "ReplicaUpdates" => self.replica_updates = value.structures()?,
+            "DisassociationProtectionEnabled" => {
+                self.disassociation_protection_enabled = value.boolean()?;
+            }
             "MultiRegionConsistency" => {
                 if value.text()?.is_some_and(|mode| mode != "EVENTUAL") {
                     self.not_supported.push("MultiRegionConsistency other than EVENTUAL");
@@ -178,6 +182,9 @@ impl ControlWire {
             Some(member) => Err(ApiError::not_supported(member)),
             None if self.replica_updates.is_some() => {
                 Err(ApiError::not_supported("ReplicaUpdates"))
+            }
+            None if self.disassociation_protection_enabled.is_some() => {
+                Err(ApiError::not_supported("DisassociationProtectionEnabled"))
             }
             None => Ok(()),
         }

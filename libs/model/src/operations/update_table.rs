@@ -50,6 +50,8 @@ pub struct UpdateTableRequest {
     pub table_class: Option<TableClass>,
     /// Whether DeleteTable is refused.
     pub deletion_protection_enabled: Option<bool>,
+    /// Whether `Disassociate` is refused for the local replica of a global table.
+    pub disassociation_protection_enabled: Option<bool>,
     /// The changes of replicas in other Regions: see [`UpdateTableRequest::check_replicas`].
     pub replica_updates: Vec<ReplicaUpdate>,
 }
@@ -95,6 +97,7 @@ impl UpdateTableRequest {
             sse_specification: common.sse_specification,
             table_class: wire.table_class()?,
             deletion_protection_enabled: wire.deletion_protection_enabled,
+            disassociation_protection_enabled: wire.disassociation_protection_enabled.take(),
             replica_updates,
         };
         check_defined_once(given.map(definitions).as_deref().unwrap_or_default())?;
@@ -110,6 +113,7 @@ impl UpdateTableRequest {
             check_warm_given(update)?;
         }
         concerns::check(&request, &updates)?;
+        request.check_disassociation_protection(!updates.is_empty())?;
         request.check_billing()?;
         check_bounds(request.provisioned_throughput, None)?;
         check_limits(request.on_demand_throughput, true, None)?;
@@ -128,6 +132,16 @@ impl UpdateTableRequest {
                 attribute_definitions: self.attribute_definitions.clone(),
                 ..UpdateTableRequest::default()
             }
+    }
+
+    fn check_disassociation_protection(&self, changes_indexes: bool) -> Result<(), ApiError> {
+        let rest = Self { disassociation_protection_enabled: None, ..self.clone() };
+        if rest != *self && (changes_indexes || !rest.changes_nothing()) {
+            return Err(ApiError::invalid_parameter(
+                "DisassociationProtection modification must be the only operation in the request",
+            ));
+        }
+        Ok(())
     }
 
     fn check_billing(&self) -> Result<(), ApiError> {
@@ -168,6 +182,8 @@ impl UpdateTableRequest {
             table_class: Option<TableClass>,
             #[serde(skip_serializing_if = "Option::is_none")]
             deletion_protection_enabled: Option<bool>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            disassociation_protection_enabled: Option<bool>,
             #[serde(skip_serializing_if = "<[ReplicaUpdate]>::is_empty")]
             replica_updates: &'a [ReplicaUpdate],
         }
@@ -183,6 +199,7 @@ impl UpdateTableRequest {
             sse_specification: self.sse_specification.as_ref(),
             table_class: self.table_class,
             deletion_protection_enabled: self.deletion_protection_enabled,
+            disassociation_protection_enabled: self.disassociation_protection_enabled,
             replica_updates: &self.replica_updates,
         };
         // Strings, numbers and flags cannot fail to serialize.

@@ -90,6 +90,9 @@ pub struct TableDescription {
     /// The other Regions. `None` for a table that was never global.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<Vec<super::ReplicaDescription>>,
+    /// Whether `Disassociate` is refused for this replica. Only a table with replicas has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disassociation_protection_enabled: Option<bool>,
 }
 
 /// The description of provisioned units.
@@ -326,6 +329,7 @@ impl TableSettings {
             attribute_definitions,
             global_table_version: None,
             replicas: None,
+            disassociation_protection_enabled: None,
             table_name: self.table_name.clone(),
             key_schema: self.key_schema.elements(),
             table_status: facts.table_status,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use stator_admin_api::{
-    GlobalTableStatus, LinkState, LocalReplicaState, ReplicaLinkStatus, ReplicationChange,
+    GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, ReplicaLinkStatus,
+    ReplicationChange,
 };
 
 use super::has_replica;
@@ -44,6 +45,21 @@ pub(super) fn health(others: &[String], table: &GlobalTableStatus) -> Health {
     let rejoin = format!("`stator replica rejoin {name}`");
     let local = match table.state {
         LocalReplicaState::Replicating => Health::Synced,
+        LocalReplicaState::Copying | LocalReplicaState::Leaving if table.problem.is_some() => {
+            let reason = if table.state == LocalReplicaState::Leaving {
+                "WritesNotReplicated"
+            } else {
+                "ReplicationStopped"
+            };
+            degraded(reason, table.problem.clone().unwrap_or_default())
+        }
+        LocalReplicaState::Copying => {
+            progressing("Synchronizing", "the replica is copying its items".to_owned())
+        }
+        LocalReplicaState::Leaving => progressing(
+            "Leaving",
+            "the replica hands its last writes to the other Regions".to_owned(),
+        ),
         LocalReplicaState::Rejoining => {
             progressing("Rejoining", "the replica is rejoining".to_owned())
         }
@@ -81,6 +97,20 @@ pub(super) fn health(others: &[String], table: &GlobalTableStatus) -> Health {
     table.replicas.iter().map(link_health).chain(removed).chain(unlisted).fold(local, Health::worse)
 }
 
+/// Returns the health of a table that is not ACTIVE, if its replication holds that up until somebody acts.
+pub fn holdup(table: &GlobalTableStatus, available: bool) -> Option<Health> {
+    use LocalReplicaState::{Copying, Leaving, Outdated};
+    let regions = Vec::from_iter(table.replicas.iter().map(|link| link.region.clone()));
+    let (reason, message) = match (table.state, &table.problem, health(&regions, table)) {
+        (Leaving, Some(problem), _) => ("WritesNotReplicated", problem.clone()),
+        (Copying | Leaving | Outdated, _, Health::Recoverable { reason, message, .. }) => {
+            (reason, message)
+        }
+        _ => return None,
+    };
+    Some(Health::Recoverable { available, reason, message })
+}
+
 fn link_health(link: &ReplicaLinkStatus) -> Health {
     let message = |otherwise: &str| {
         format!(
@@ -91,7 +121,14 @@ fn link_health(link: &ReplicaLinkStatus) -> Health {
     };
     match link.state {
         LinkState::Active if link.problem.is_none() => Health::Synced,
+        LinkState::Active if link.cause == Some(LinkCause::NotReceived) => {
+            degraded("WritesNotReplicated", link.problem.clone().unwrap_or_default())
+        }
         LinkState::Active => degraded("ManifestsDiffer", message("settings differ")),
+        LinkState::Stopped if link.cause == Some(LinkCause::SettingsDiffer) => {
+            degraded("ManifestsDiffer", message("settings differ"))
+        }
+        LinkState::CatchingUp => progressing("Synchronizing", message("working through a backlog")),
         LinkState::Creating => progressing("Synchronizing", message("copying items")),
         LinkState::Repairing => progressing("Synchronizing", message("comparing items")),
         LinkState::WaitingForPeer | LinkState::Unknown => {
@@ -131,7 +168,7 @@ pub fn event(change: &ReplicationChange, own: &str) -> EventDraft {
             "ReplicaRemoved",
             format!("{own} no longer replicates with {region}, which keeps its items"),
         ),
-        ReplicationChange::Detach => EventDraft::normal(
+        ReplicationChange::Detach | ReplicationChange::Force => EventDraft::normal(
             "ReplicaDetached",
             format!("replication has ended in {own}; all Regions keep their items"),
         ),
@@ -143,7 +180,7 @@ pub fn describe_replicas(status: &LocalReplicaStatus) -> Vec<ReplicaDescription>
     let describe = |peer: &PeerStatus| ReplicaDescription {
         region_name: Some(peer.region_name.clone()),
         replica_status: Some(String::from(match (peer.state.as_str(), peer.lag_seconds) {
-            ("Active", _) => "ACTIVE",
+            ("Active", _) if peer.problem.is_none() => "ACTIVE",
             ("Creating", _) | (_, None) => "CREATING",
             _ => "UPDATING",
         })),

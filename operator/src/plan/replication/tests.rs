@@ -1,4 +1,4 @@
-use stator_admin_api::ReplicaLinkStatus;
+use stator_admin_api::{LinkCause, ReplicaLinkStatus};
 
 use super::*;
 
@@ -129,4 +129,34 @@ fn pairing_replaces_a_certificate_but_no_decision_of_a_person() {
     assert_eq!(pair(peer(service, "old")), Some(peer(service, "new")));
     assert_eq!(pair(peer(service, "new")), None);
     assert_eq!(pair(peer("elsewhere:7002", "old")), None);
+}
+
+#[test]
+fn the_conditions_show_a_backlog_and_writes_that_cannot_leave() {
+    let check = |state, cause: Option<LinkCause>, reason| {
+        let mut case = Case::new("ab", "b", "b");
+        let link = &mut case.live.tables[0].replicas[0];
+        (link.state, link.cause, link.problem) = (state, cause, cause.map(|_| "words".to_owned()));
+        case.check(&[], reason);
+    };
+    check(LinkState::CatchingUp, None, "Synchronizing");
+    check(LinkState::Active, Some(LinkCause::NotReceived), "WritesNotReplicated");
+    check(LinkState::Stopped, Some(LinkCause::SettingsDiffer), "ManifestsDiffer");
+}
+
+#[test]
+fn a_table_that_is_not_active_says_if_its_replica_needs_a_person() {
+    let reason = |state, problem: Option<&str>| {
+        let mut table = Case::new("ab", "b", "b").live.tables.remove(0);
+        (table.state, table.problem) = (state, problem.map(str::to_owned));
+        holdup(&table, false).map(|health| health.words().0.to_owned())
+    };
+    assert_eq!(reason(LocalReplicaState::Copying, None), None);
+    assert_eq!(reason(LocalReplicaState::Leaving, None), None);
+    assert_eq!(
+        reason(LocalReplicaState::Copying, Some("no source")).unwrap(),
+        "ReplicationStopped"
+    );
+    assert_eq!(reason(LocalReplicaState::Outdated, None).unwrap(), "ReplicationStopped");
+    assert_eq!(reason(LocalReplicaState::Leaving, Some("cut")).unwrap(), "WritesNotReplicated");
 }

@@ -66,6 +66,18 @@ pub(super) async fn change(
     done(async { database.global.change_replication(&table, parse(&body)?).await }.await)
 }
 
+pub(super) async fn preview(
+    Regional(database): Regional,
+    Path(table): Path<String>,
+    body: Bytes,
+) -> Response {
+    answer_with(async { database.global.preview_rejoin(&table, parse(&body)?).await }.await)
+}
+
+pub(super) async fn rotate(Regional(database): Regional) -> Response {
+    done(database.global.rotate_authority().await)
+}
+
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body)
         .map_err(|problem| ApiError::validation(format!("The body cannot be read: {problem}")))

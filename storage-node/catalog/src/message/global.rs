@@ -35,6 +35,21 @@ pub enum GlobalAsk {
     Collect(Target, Bytes),
     /// Report the state of replication, as the leader of the meta group.
     Status,
+    /// As `Apply`, for the items of a copy or a repair, which do not count as consumed capacity. Since format level 4.
+    Repair(Target, Vec<VersionedItem>),
+    /// As `Heads`, once no transaction has a lock in these partitions. Since format level 4.
+    FinalHeads(Vec<PartitionId>),
+}
+
+/// A call to another Region, which a node makes for a peer that cannot reach that Region. Since format level 4.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RegionCall {
+    /// The Region to call.
+    pub region: String,
+    /// The encoded request.
+    pub request: Bytes,
+    /// Time left for the call.
+    pub deadline_millis: u32,
 }
 
 /// The answer to a [`GlobalAsk`].

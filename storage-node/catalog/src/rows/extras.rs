@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use stator_replication::PartitionId;
 
-use super::global::GlobalRow;
+use super::global::{GlobalExtras, GlobalRow};
 use super::{
     BackupRow, Cuts, DroppedRow, IndexStatusRow, LayoutRow, LoadId, NodeRow, PartitionStateRow,
     RecordingRow, TableRow, TableStatusRow,
@@ -125,6 +125,13 @@ impl TableRow {
             bytes.extend(to_bytes(&(&self.extras.layout, cuts)));
         }
         bytes.extend(self.global().map(to_bytes).unwrap_or_default());
+        let extras = self.global().map(|global| &global.extras);
+        bytes.extend(
+            extras
+                .filter(|extras| **extras != GlobalExtras::default())
+                .map(to_bytes)
+                .unwrap_or_default(),
+        );
         Some(bytes)
     }
 
@@ -136,7 +143,11 @@ impl TableRow {
             let ((layout, cuts), rest) =
                 postcard::take_from_bytes::<(_, BTreeMap<PartitionId, Cuts>)>(rest).ok()?;
             if !rest.is_empty() {
-                self.extras.global = Some(from_bytes(rest)?);
+                let (mut global, rest) = postcard::take_from_bytes::<Box<GlobalRow>>(rest).ok()?;
+                if !rest.is_empty() {
+                    global.extras = from_bytes(rest)?;
+                }
+                self.extras.global = Some(global);
             }
             self.extras.layout = layout;
             for row in self.cut_partitions_mut() {
@@ -198,14 +209,14 @@ impl PartitionStateRow {
     }
 }
 
-fn to_bytes<T: Serialize>(extras: &T) -> Vec<u8> {
+pub(super) fn to_bytes<T: Serialize>(extras: &T) -> Vec<u8> {
     let encoded = postcard::to_extend(extras, Vec::new());
     assert!(encoded.is_ok(), "rows hold only types that postcard can write");
     encoded.unwrap_or_default()
 }
 
 /// Decodes extras. `None` if the bytes are malformed, or if some are left over.
-fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub(super) fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (extras, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(extras)
 }

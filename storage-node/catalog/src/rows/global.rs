@@ -2,6 +2,8 @@
 //!
 //! Regions send [`MemberRow`], [`StampRow`], [`Cursor`] and [`Span`] to each other as JSON, so their field names are fixed, too.
 
+mod extras;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -9,6 +11,10 @@ use serde::{Deserialize, Serialize};
 use stator_replication::PartitionId;
 use stator_table::change_log::ChangePosition;
 
+pub use self::extras::{
+    AuthorityKey, GapRow, GlobalExtras, IndexOverridesRow, PeersExtras, ReceiptRow, RotationRow,
+};
+use super::extras::{from_bytes, to_bytes};
 use super::{IndexStatusRow, Row, TableRow};
 
 /// Key of the [`PeersRow`].
@@ -18,8 +24,10 @@ pub const PEERS_KEY: &[u8] = &[0x08];
 pub const BILLING_SETTING: &str = "billing";
 /// The key of the time to live in [`GlobalRow::stamps`].
 pub const TTL_SETTING: &str = "ttl";
-/// Followed by the name of a global index, the key of that index in [`GlobalRow::stamps`].
+/// Followed by the name of a global index, the key of its creation or deletion in [`GlobalRow::stamps`].
 pub const INDEX_SETTING_PREFIX: &str = "index/";
+/// Followed by the name of a global index, the key of its write capacity in [`GlobalRow::stamps`]. Release 0.3 ignores such keys.
+pub const INDEX_CAPACITY_PREFIX: &str = "index-capacity/";
 
 /// The cluster's certificate authority for replication, and the Regions that it trusts.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,10 +36,13 @@ pub struct PeersRow {
     pub cluster_id: u128,
     /// The certificate of the authority, in PEM.
     pub certificate: String,
-    /// The private key of the authority, in PEM. `Debug` omits it.
+    /// The private key of the authority, in PEM. Empty if [`PeersExtras::sealed_key`] has it. `Debug` omits it.
     pub key: String,
     /// The paired Regions, by name.
     pub peers: BTreeMap<String, PeerRow>,
+    /// Since format level 4.
+    #[serde(skip)]
+    pub extras: PeersExtras,
 }
 
 impl std::fmt::Debug for PeersRow {
@@ -42,6 +53,16 @@ impl std::fmt::Debug for PeersRow {
 
 impl Row for PeersRow {
     const KIND: &'static str = "peers";
+    const VERSION_WITH_EXTRAS: u8 = 2;
+
+    fn extras(&self) -> Option<Vec<u8>> {
+        (self.extras != PeersExtras::default()).then(|| to_bytes(&self.extras))
+    }
+
+    fn set_extras(&mut self, bytes: &[u8]) -> Option<()> {
+        self.extras = from_bytes(bytes)?;
+        Some(())
+    }
 }
 
 /// A paired Region: where to reach it, and how to recognise it.
@@ -49,7 +70,7 @@ impl Row for PeersRow {
 pub struct PeerRow {
     /// The addresses at which the Region serves replication.
     pub addresses: Vec<String>,
-    /// The certificate of the Region's authority, in PEM.
+    /// The certificate of the Region's authority, in PEM. During a rotation there, the next one follows it.
     pub certificate: String,
 }
 
@@ -64,7 +85,7 @@ pub struct GlobalRow {
     pub phase: PhaseRow,
     /// Whether the table may join one that has items, too.
     pub merges: bool,
-    /// An administrator has asked this incarnation to rejoin, and it has not been admitted yet.
+    /// An administrator has asked this incarnation to rejoin, and it has not met all of its Regions yet.
     pub is_commanded: bool,
     /// This table, or one that it has admitted, had items when they met.
     pub has_items: bool,
@@ -84,9 +105,12 @@ pub struct GlobalRow {
     pub current_millis: u64,
     /// The state of the link to each other Region, by its name.
     pub links: BTreeMap<String, LinkRow>,
+    /// Since format level 4. It follows the fields above, unless it is the default.
+    #[serde(skip)]
+    pub extras: GlobalExtras,
 }
 
-/// Whether this Region's replica of a global table takes part in replication.
+/// The stored part of a replica's [`Life`](crate::life::Life). Only [`GlobalRow::advance`] changes it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PhaseRow {
     /// The replica exchanges changes with the other Regions.
@@ -101,6 +125,19 @@ pub enum PhaseRow {
         /// When it left, milliseconds since 1970.
         since_millis: u64,
     },
+    /// The replica waits until other Regions have its writes. Since format level 4.
+    Draining(Departure),
+    /// Other Regions have the replica's writes, or an administrator has given them up. Since format level 4.
+    Drained(Departure),
+}
+
+/// How a replica leaves its global table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Departure {
+    /// Its table is deleted.
+    Deletion,
+    /// Its table becomes an ordinary one.
+    Disassociation,
 }
 
 /// What all Regions know of one of them.
@@ -170,7 +207,7 @@ pub enum DutyRow {
     Create,
     /// Wait until both Regions have completed their first copy.
     AwaitCopy,
-    /// In the new replica: copy the items of the Region that created it.
+    /// In a replica that began empty: copy the other Region's items.
     Copy,
     /// Fetch the last writes of the replica.
     Drain {
@@ -272,6 +309,7 @@ impl LinkRow {
 enum Shared<'a> {
     Writes { units: u64, limit: Option<i64> },
     Ttl(&'a str),
+    Index,
 }
 
 impl TableRow {
@@ -330,7 +368,8 @@ impl TableRow {
                 units: index.billing.write_units,
                 limit: index.billing.max_write_request_units,
             };
-            all.insert(format!("{INDEX_SETTING_PREFIX}{}", index.name), writes);
+            all.insert(format!("{INDEX_SETTING_PREFIX}{}", index.name), Shared::Index);
+            all.insert(format!("{INDEX_CAPACITY_PREFIX}{}", index.name), writes);
         }
         all
     }

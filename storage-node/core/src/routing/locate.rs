@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::Table;
+use stator_catalog::life::Need;
 use stator_catalog::message::{Refusal, Route};
 use stator_catalog::rows::{PartitionRow, TableStatusRow};
 use stator_kit::task::boxed;
@@ -41,6 +42,27 @@ impl Cluster {
             }
         }
         Ok(fresh)
+    }
+
+    /// Returns the table by the newest catalog, if its replica serves `need` by then. For a table that has just refused it.
+    ///
+    /// # Errors
+    /// The refusal for the client.
+    #[boxed]
+    pub async fn reconsider(
+        &self,
+        table: &Table,
+        need: Need,
+        deadline: Instant,
+    ) -> Result<Arc<Table>, ApiError> {
+        if let Err(error) = self.barrier(deadline).await {
+            table.check_serves(need)?;
+            return Err(error);
+        }
+        let fresh = self.catalog.table(&table.row.name).filter(|fresh| fresh.is_active());
+        let fresh = fresh.filter(|fresh| fresh.storage_id() == table.storage_id());
+        let fresh = fresh.ok_or_else(ApiError::not_found)?;
+        fresh.check_serves(need).map(|()| fresh)
     }
 
     /// [`Cluster::renewed`], once for each table of a request.

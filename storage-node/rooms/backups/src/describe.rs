@@ -1,6 +1,7 @@
 //! Converting tables to the records in backups, and rows of backups to the API's descriptions.
 
 use stator_backup_files::manifest::TableRecord;
+use stator_catalog::rows::global::GlobalRow;
 use stator_catalog::rows::{
     BackupMakerRow, BackupRow, BackupStateRow, ClusterRow, TableId, UnaskedRecoveryRow,
 };
@@ -31,6 +32,12 @@ pub(crate) fn table_record(table: &Table, recovery_days: Option<u32>) -> TableRe
         time_to_live: ttl.map(|ttl| ttl.attribute.clone()),
         recovery_days,
         global_region: row.global().map(|global| global.region.clone()),
+        replica_regions: row
+            .global()
+            .into_iter()
+            .flat_map(GlobalRow::replicas)
+            .map(|(region, _)| region.clone())
+            .collect(),
         ..TableRecord::new(
             table_uuid(row.table_id),
             table.arn.clone(),

@@ -3,7 +3,9 @@
 //! CreateBackup needs no preparation here: it goes straight to `backup/plan.rs`.
 
 use bytes::Bytes;
+use serde_json::Value;
 use stator_admin_api::{RestoreTableRequest, RestoreTableResponse};
+use stator_backup_files::manifest::TableRecord;
 use stator_backup_files::read::FileError;
 use stator_backup_files::{StoreError, names};
 use stator_catalog::CatalogState;
@@ -29,7 +31,7 @@ use tokio::time::Instant;
 
 use super::Backups;
 use super::describe::{no_backup, table_uuid};
-use super::restore::plan::{RestoreOrder, STORED_POLICY, check_target};
+use super::restore::plan::{REPLICA_REGIONS, RestoreOrder, STORED_POLICY, check_target};
 use super::retry::JobError;
 use super::source::Source;
 use super::window::second_at;
@@ -102,7 +104,7 @@ impl Backups {
             later: LaterSettingsRow::default(),
         };
         let settings = record.request().map_err(ApiError::internal)?.settings;
-        self.order_restore(restore, &settings, &request.overrides, deadline).await
+        self.order_restore(restore, &settings, Some(&record), &request.overrides, deadline).await
     }
 
     /// Starts a point-in-time restore into a new table. Returns the response of RestoreTableToPointInTime.
@@ -129,7 +131,8 @@ impl Backups {
             restore_date_time: time,
             later: LaterSettingsRow::default(),
         };
-        self.order_restore(restore, &chosen_settings(&table), &request.overrides, deadline).await
+        self.order_restore(restore, &chosen_settings(&table), None, &request.overrides, deadline)
+            .await
     }
 
     /// Makes a table from files, which need not belong to this cluster.
@@ -154,7 +157,9 @@ impl Backups {
             later: LaterSettingsRow::default(),
         };
         let settings = source.table.request().map_err(ApiError::validation)?.settings;
-        let answer = self.order_restore(restore, &settings, &request.overrides, deadline).await?;
+        let answer = self
+            .order_restore(restore, &settings, Some(&source.table), &request.overrides, deadline)
+            .await?;
         let RestoreTableFromBackupResponse { table_description } =
             RestoreTableFromBackupResponse::parse(&answer)?;
         Ok(RestoreTableResponse { table_description })
@@ -165,30 +170,51 @@ impl Backups {
         &self,
         restore: RestoreRow,
         source: &TableSettings,
+        record: Option<&TableRecord>,
         overrides: &TableOverrides,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
         // DynamoDB checks the target table's name before it validates the overrides.
         check_target(&self.cluster.catalog.current(), &restore)?;
         let settings = overrides.restore(source, &restore.table_name)?;
-        self.order(CreateTableRequest::from(settings), None, restore, false, deadline).await
+        let further = self.further_members(record, &restore.table_name, None);
+        self.order(CreateTableRequest::from(settings), further, restore, false, deadline).await
+    }
+
+    /// Returns the members that an order has beside those of CreateTable, for a restore of `record` as the table `name`.
+    ///
+    /// A replica that returns under its own name in its own Region is still a replica. Under any other it is an ordinary table.
+    pub(super) fn further_members(
+        &self,
+        record: Option<&TableRecord>,
+        name: &str,
+        stored_policy: Option<String>,
+    ) -> Vec<(&'static str, Value)> {
+        let replica = record.filter(|record| {
+            record.global_region.as_deref() == Some(self.cluster.region())
+                && table_name_of(&record.table_arn) == name
+                && !record.replica_regions.is_empty()
+        });
+        let regions =
+            replica.map(|record| (REPLICA_REGIONS, record.replica_regions.clone().into()));
+        regions
+            .into_iter()
+            .chain(stored_policy.map(|policy| (STORED_POLICY, policy.into())))
+            .collect()
     }
 
     /// Asks the leader of the meta group to create and load the new table.
     pub(super) async fn order(
         &self,
         request: CreateTableRequest,
-        stored_policy: Option<String>,
+        further: Vec<(&str, Value)>,
         restore: RestoreRow,
         is_one_of_all: bool,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
         let mut create_table = String::from_utf8_lossy(&request.to_json()).into_owned();
-        if let Some(policy) = stored_policy {
-            create_table.insert_str(
-                1,
-                &format!("\"{STORED_POLICY}\":{},", serde_json::Value::from(policy)),
-            );
+        for (member, value) in further {
+            create_table.insert_str(1, &format!("\"{member}\":{value},"));
         }
         let order = RestoreOrder { create_table, restore, is_one_of_all };
         self.cluster.control(ControlOperation::RestoreTable, encode(&order), deadline).await

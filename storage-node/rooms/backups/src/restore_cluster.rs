@@ -9,6 +9,7 @@ pub mod inventory;
 pub mod table_list;
 mod verify;
 
+use super::restore::plan::REPLICA_REGIONS;
 use std::sync::Arc;
 
 use stator_admin_api::{
@@ -235,7 +236,14 @@ impl Backups {
                         recovery_days: record.recovery_days,
                     },
                 };
-                self.order(request, stored, restore, true, Instant::now() + REQUEST_TIMEOUT).await
+                let further = self.further_members(Some(record), name, stored);
+                if further.iter().any(|(member, _)| *member == REPLICA_REGIONS) {
+                    rights.warnings.push(format!(
+                        "{name} is a replica of a global table. It refuses updates until you run `stator replica rejoin {name}`, or \
+                         `stator replica detach {name}` if no other Region returns"
+                    ));
+                }
+                self.order(request, further, restore, true, Instant::now() + REQUEST_TIMEOUT).await
             }
         };
         if let Err(error) = ordered {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use stator_catalog::Table;
+use stator_catalog::life::Need;
 use stator_catalog::message::{Refusal, WriteOutcome};
 use stator_catalog::rows::PartitionRow;
 use stator_core::Cluster;
@@ -68,7 +69,7 @@ impl Expiry {
             }
             let state = self.cluster.catalog.current();
             let tables = state.tables.values().filter(|table| table.is_active());
-            for table in tables {
+            for table in tables.filter(|table| table.check_serves(Need::DependentWrite).is_ok()) {
                 let Some(ttl) = table.row.ttl.as_ref().filter(|ttl| ttl.enabled) else {
                     continue;
                 };

@@ -4,10 +4,16 @@
 //! each Region judges the other's state before it fetches anything. Once it has *admitted* the other replica, it records that
 //! incarnation in its member list.
 
-use stator_catalog::rows::global::{DutyRow, GlobalRow, MemberRow, PhaseRow, ProgressRow};
+use stator_admin_api::LinkCause;
+use stator_catalog::life::{Event, Life};
+use stator_catalog::rows::global::{
+    DutyRow, GlobalExtras, GlobalRow, MemberRow, PhaseRow, ProgressRow,
+};
 
 use super::plan::check_region;
 use super::protocol::{Problem, ReplicaState, Reply};
+use crate::proof::note_gaps;
+use crate::settings::differences;
 use crate::upkeep::synced_until_millis;
 
 /// The most Regions of a table, including those that were removed.
@@ -30,9 +36,11 @@ pub(super) enum Verdict {
 ///
 /// 1. An outdated replica exchanges nothing.
 /// 2. A table with a customer managed key exchanges nothing with an unencrypted one.
-/// 3. If either replica has admitted the other's incarnation, they belong together.
-/// 4. A former member that returns with items needs an administrator's command, because it may have been restored.
-/// 5. An empty replica admits any other. One with items does so only if either side has asked for a merge or a rejoin.
+/// 3. A replica that is still copying fetches nothing from another such replica, whose items would pass for a complete copy.
+/// 4. If either replica has admitted the other's incarnation, they belong together.
+/// 5. A former member that returns with items needs an administrator's command, because it may have been restored.
+/// 6. Tables whose shared settings differ do not join. A rejoining replica adopts the other's settings instead.
+/// 7. An empty replica admits any other. One with items does so only if either side has asked for a merge or a rejoin.
 pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
     if is_outdated(own, other) {
         return Verdict::Outdated;
@@ -46,6 +54,9 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
     {
         return Verdict::Refused(Problem::stopped(must_encrypt(&plain.region)));
     }
+    if own.is_copying && other.is_copying {
+        return Verdict::Refused(still_copying(&other.region));
+    }
     if sides.iter().any(|(one, other)| one.member(&other.region).incarnation == other.incarnation())
     {
         return Verdict::Admitted;
@@ -56,6 +67,18 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
             return Verdict::Refused(must_rejoin(&one.region));
         }
     }
+    if own.phase != PhaseRow::Rejoining && other.phase != PhaseRow::Rejoining {
+        let differences = differences(own, other);
+        if !differences.is_empty() {
+            return Verdict::Refused(Problem {
+                cause: Some(LinkCause::SettingsDiffer),
+                ..Problem::stopped(format!(
+                    "the shared settings differ: {}. The tables join when you have made them equal",
+                    differences.join("; ")
+                ))
+            });
+        }
+    }
     if !own.has_items || [own, other].iter().any(|one| one.merges || one.is_commanded) {
         return Verdict::Admitted;
     }
@@ -64,7 +87,7 @@ pub(super) fn judge(own: &ReplicaState, other: &ReplicaState) -> Verdict {
         return Verdict::Refused(Problem::of_reply(&other.region, Reply::NotAdmitted));
     }
     Verdict::Refused(Problem::stopped(format!(
-        "the tables in {} and {} both have items; to join them, ask for a merge",
+        "the tables in {} and {} both have items; to join them, ask for a merge, with `--merge` or in the manifest",
         own.region, other.region
     )))
 }
@@ -82,6 +105,11 @@ pub(super) fn must_rejoin(region: &str) -> Problem {
     Problem::stopped(format!(
         "the table in {region} was restored, rolled back or detached; run `stator replica rejoin` there"
     ))
+}
+
+/// Returns the problem of a copying replica whose source in `region` is copying too.
+pub(super) fn still_copying(region: &str) -> Problem {
+    Problem::waiting(format!("the table in {region} is still copying its own items"))
 }
 
 /// Returns the message that tells an administrator to encrypt the table in `region`.
@@ -115,7 +143,10 @@ pub(super) fn current_with(global: &GlobalRow, region: &str, incarnation: u64) -
 /// A new incarnation of `other` resets the link's progress.
 pub(super) fn adopt(global: &mut GlobalRow, other: &ReplicaState, now_millis: u64) {
     // A replica that is still copying must not claim that it has had all old items: a rejoin would delete those that it lacks.
-    let is_whole = synced_until_millis(global) > Some(0);
+    let is_whole = synced_until_millis(global) > Some(0)
+        && global.link(&other.region).progress.incarnation == other.incarnation();
+    note_gaps(global, other);
+    let listed = global.members.len();
     for (region, member) in other.members.iter().filter(|(region, _)| check_region(region).is_ok())
     {
         if global.members.len() < MEMBERS_MAX || global.members.contains_key(region) {
@@ -126,7 +157,15 @@ pub(super) fn adopt(global: &mut GlobalRow, other: &ReplicaState, now_millis: u6
             );
         }
     }
-    global.is_commanded = false;
+    for (region, overrides) in
+        other.index_overrides.iter().filter(|(region, _)| global.members.contains_key(*region))
+    {
+        let held = global.extras.index_overrides.entry(region.clone()).or_default();
+        *held = overrides.clone().max(std::mem::take(held));
+    }
+    // The command lasts until each Region that it names has been met, because the first one may be restored, too.
+    let awaits_region = global.replicas().any(|(_, member)| member.incarnation == 0);
+    global.is_commanded &= awaits_region && global.members.len() == listed;
     global.has_items |= other.has_items;
     global.horizon_millis = global.horizon_millis.max(other.horizon_millis);
     if global.current_millis == 0 {
@@ -140,7 +179,7 @@ pub(super) fn adopt(global: &mut GlobalRow, other: &ReplicaState, now_millis: u6
     link.seen_in = Some((other.cluster_id, changed_millis));
     link.peer_synced_millis = other.synced_millis;
     link.is_filled_there = other.filled_from == own;
-    if matches!(link.duty, Some(DutyRow::AwaitCopy | DutyRow::Copy)) && link.is_established() {
+    if link.duty == Some(DutyRow::AwaitCopy) && link.is_established() {
         link.duty = None;
     }
 }
@@ -155,21 +194,41 @@ pub(super) fn admit(
     let own = ReplicaState {
         has_items: own.has_items || global.has_items,
         members: global.members.clone(),
+        is_copying: global.life() == Life::Copying,
         ..own.clone()
     };
-    if judge(&own, other) == Verdict::Admitted {
-        global.has_items = own.has_items;
-        adopt(global, other, now_millis);
+    if judge(&own, other) != Verdict::Admitted {
+        return;
     }
+    // A new replica of this table has nothing that this one lacks.
+    let is_own_copy = other.is_copying && other.created_by.as_ref() == Some(&own.region);
+    let lacks_items =
+        other.has_items && !is_own_copy && (!own.has_items || global.life() == Life::Copying);
+    if lacks_items {
+        global.advance(Event::CopyBegins(&other.region));
+    }
+    global.has_items = own.has_items;
+    adopt(global, other, now_millis);
 }
 
-/// Whether a rejoin is complete: this replica has compared its items with every admitted member that is not returning itself.
-///
-/// One comparison is not enough, because that Region may be new, or restored without knowing it yet.
-pub(super) fn has_rejoined(global: &GlobalRow) -> bool {
-    let admitted = global.replicas().filter(|(_, member)| member.incarnation > 0);
-    let links = admitted.map(|(region, _)| global.link(region)).filter(|link| !link.is_returning);
-    links.map(|link| link.progress.synced_millis).min() > Some(0)
+/// Records what the link to `other` has learned about that replica, whether or not it admits it.
+pub(super) fn note_state(global: &mut GlobalRow, other: &ReplicaState) {
+    let is_returning = other.phase != PhaseRow::Replicating;
+    global.link_mut(&other.region).is_returning = is_returning;
+    let GlobalExtras { receipts, outgoing_problems, .. } = &mut global.extras;
+    if is_returning {
+        receipts.remove(&other.region);
+    }
+    match outgoing_problem(other) {
+        Some(problem) => outgoing_problems.insert(other.region.clone(), problem),
+        None => outgoing_problems.remove(&other.region),
+    };
+}
+
+/// Returns why `other` does not receive the changes of this Region, if it says so.
+pub(super) fn outgoing_problem(other: &ReplicaState) -> Option<String> {
+    let problem = other.problem.as_ref()?;
+    Some(format!("{} does not receive the changes of this Region: {problem}", other.region))
 }
 
 /// Handles the answer that `region` has no such table: removes the member if this same cluster had the table before.
@@ -186,12 +245,13 @@ pub(super) fn note_missing(
     }
 }
 
-/// Marks `region` as removed, and drops the duty of its link. The member's row stays, so that the removal reaches the other
+/// Marks `region` as removed, and ends a creation or deletion of its replica. The member's row stays, so that the removal reaches the other
 /// Regions.
 pub(super) fn remove_member(global: &mut GlobalRow, region: &str, now_millis: u64) {
     if global.has_replica(region) {
         change_member(global, region, now_millis).is_removed = true;
-        global.link_mut(region).duty = None;
+        // An incomplete copy stays incomplete.
+        global.link_mut(region).duty.take_if(|duty| *duty != DutyRow::Copy);
     }
 }
 

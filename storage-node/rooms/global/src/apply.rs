@@ -12,6 +12,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::global::{GlobalAnswer, GlobalAsk, Target};
 use stator_catalog::rows::PartitionRow;
 use stator_core::routing::RouteError;
+use stator_formats::FormatLevel;
 use stator_group::changes::Changes;
 use stator_group::faults;
 use stator_group::faults::Fault;
@@ -22,12 +23,14 @@ use stator_model::error::ApiError;
 use stator_model::value::{Item, item_size_bytes};
 use stator_table::StoredItem;
 use stator_table::codec::decode_attributes;
+use stator_table::expiry::is_expired;
 use stator_table::replicated::VersionedItem;
 use stator_table::version::{RegionId, Version};
 use stator_types::Cause;
 use tokio::time::{Instant, sleep};
 
 use super::scan::{holder, target};
+use super::settings::ttl_attribute;
 use super::{GlobalTables, soon, unexpected};
 
 /// The most items in one log entry. Local writes that share a latch with one of them wait for the entry.
@@ -40,6 +43,18 @@ const POSITION_LEN_MAX: usize = 8 << 10;
 /// The pause before resending items that a transaction had locked.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
+/// Replication pauses while a partition owes its global indexes more changes than this. Clients are refused only at twice as many.
+const INDEX_BACKLOG_MAX: u64 = stator_group::backlog::WAITING_MAX / 2;
+
+/// How items have come from another Region.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// From its change log. They count as consumed capacity.
+    Log,
+    /// From a comparison, for a first copy or a repair. They cost nothing.
+    Comparison,
+}
+
 /// What a key has: an item, the version of a tombstone, or neither.
 type Held = (Option<StoredItem>, Option<Version>);
 
@@ -50,6 +65,7 @@ impl GlobalTables {
         &self,
         table: &Table,
         mut items: Vec<VersionedItem>,
+        origin: Origin,
     ) -> Result<(), ApiError> {
         let mut deadline = soon();
         while !items.is_empty() {
@@ -65,14 +81,14 @@ impl GlobalTables {
             }
             let mut sends = Vec::new();
             for (partition, items) in by_partition.into_values() {
-                sends.push(self.apply_in(&table, partition, items));
+                sends.push(self.apply_in(&table, partition, items, origin));
             }
             items = try_join_all(sends).await?.concat();
             if items.len() < count {
                 deadline = soon();
             } else if Instant::now() >= deadline {
                 return Err(ApiError::unavailable(
-                    "an item stays locked, or its partition is moving",
+                    "an item stays locked, its partition is moving, or a global index is far behind",
                 ));
             } else {
                 sleep(RETRY_AFTER).await;
@@ -87,7 +103,11 @@ impl GlobalTables {
         table: &Table,
         partition: &PartitionRow,
         items: Vec<VersionedItem>,
+        origin: Origin,
     ) -> Result<Vec<VersionedItem>, ApiError> {
+        let is_repair = origin == Origin::Comparison
+            && self.cluster.format_level() >= FormatLevel::REPLICA_LIFE;
+        let ask = if is_repair { GlobalAsk::Repair } else { GlobalAsk::Apply };
         let mut rest = items.as_slice();
         while !rest.is_empty() {
             let mut size_bytes = 0;
@@ -99,7 +119,7 @@ impl GlobalTables {
             match self
                 .ask_group(
                     partition.group_id,
-                    GlobalAsk::Apply(target(table, partition), batch.to_vec()),
+                    ask(target(table, partition), batch.to_vec()),
                     soon(),
                 )
                 .await
@@ -126,12 +146,13 @@ impl GlobalTables {
 
     /// Writes the winning `items` in one log entry, as the leader of their partition. The request is idempotent.
     ///
-    /// Returns the indexes of the items that it has deferred, because a transaction locks them or the entry is full.
+    /// Returns the indexes of the items that it has deferred, because a transaction locks them, the entry is full, or an index is behind.
     pub(super) async fn apply_as_leader(
         &self,
         leader: &Leader,
         target: &Target,
         items: &[VersionedItem],
+        origin: Origin,
         deadline: Instant,
     ) -> Result<Vec<usize>, Refusal> {
         let (table, partition) =
@@ -143,12 +164,10 @@ impl GlobalTables {
         self.cluster.serving_key(&table)?;
         let led = leader.admit(&partition)?.with_readers(&self.cluster.catalog, &table)?;
         led.global().ok_or(Refusal::NotExecuted)?;
-        let has_room = leader
-            .local
-            .backlog
-            .check(&table, partition.partition_id)
-            .and_then(|()| self.cluster.check_disk_space(&table, &partition));
-        has_room.map_err(|error| Refusal::api(&error))?;
+        if leader.local.backlog.waiting(partition.partition_id) > INDEX_BACKLOG_MAX {
+            return Ok((0..items.len()).collect());
+        }
+        self.cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         let (mut changes, mut size_bytes, mut deferred) = (Changes::default(), 0, Vec::new());
         let mut written: BTreeMap<&Bytes, Held> = BTreeMap::new();
         for (at, (item, key)) in items.iter().zip(&keys).enumerate() {
@@ -168,7 +187,10 @@ impl GlobalTables {
                 }
             };
             if self.wins(item, &held) {
-                let one = self.replace(leader, &led, key, item, &mut held)?;
+                let one = match self.kept_from_expiry(&led, item, &held)? {
+                    Some(kept) => self.replace(leader, &led, key, &kept, None, &mut held)?,
+                    None => self.replace(leader, &led, key, item, Some(origin), &mut held)?,
+                };
                 size_bytes += one.size_bytes();
                 changes.extend(one);
             }
@@ -198,21 +220,52 @@ impl GlobalTables {
         )
     }
 
+    /// If `item` is the expiry of an item that has not expired by this Region's clock and setting, returns that item with a version
+    /// that beats the expiry. The other Region's clock may be wrong, or its TTL setting outdated.
+    ///
+    /// The expiry of a later version counts in any case, because a client's write has replaced the local item.
+    fn kept_from_expiry(
+        &self,
+        led: &LedPartition,
+        item: &VersionedItem,
+        (old, _): &Held,
+    ) -> Result<Option<VersionedItem>, Refusal> {
+        let region = RegionId::of(self.cluster.region());
+        let old = old.as_ref().filter(|old| {
+            item.version.is_expiry && old.version(region).timestamp == item.version.timestamp
+        });
+        let Some(old) = old.filter(|_| !faults::has(Fault::ExpiriesTrusted)) else {
+            return Ok(None);
+        };
+        let value = ttl_attribute(&led.table.row)
+            .map(|attribute| old.attribute(&attribute))
+            .transpose()?
+            .flatten();
+        let now_seconds = i64::try_from(self.cluster.now_millis() / 1_000).unwrap_or(i64::MAX);
+        if value.is_some_and(|value| is_expired(&value, now_seconds)) {
+            return Ok(None);
+        }
+        self.metrics.refused_expiry();
+        let (position, version) = (item.position.clone(), item.version.successor());
+        Ok(Some(VersionedItem { position, version, attributes: Some(old.attributes()) }))
+    }
+
     /// Returns the changes that replace `held` with `item`, and updates `held`.
     ///
-    /// Also charges the table, which never throttles a replicated write.
+    /// Without an `origin` the change is this Region's own, so the other Regions fetch it.
     fn replace(
         &self,
         leader: &Leader,
         led: &LedPartition,
         key: &Bytes,
         item: &VersionedItem,
+        origin: Option<Origin>,
         held: &mut Held,
     ) -> Result<Changes, Refusal> {
         let new = validated(led, key, item).ok_or_else(|| {
             Refusal::api(&ApiError::validation("another Region sent a malformed item"))
         })?;
-        let (hlc, origin, partition_id) =
+        let (hlc, version, partition_id) =
             (leader.local.replica.next_hlc(), Some(item.version), led.partition().partition_id);
         let old = held.0.as_ref();
         let writes = led.item_writes(&DecidedChange {
@@ -220,22 +273,24 @@ impl GlobalTables {
             old,
             new: new.as_ref(),
             hlc,
-            cause: Cause::Replication,
+            cause: if origin.is_some() { Cause::Replication } else { Cause::Client },
             in_transaction: false,
             tombstone: held.1,
-            origin,
+            origin: version,
         })?;
-        let units = write_units(
-            old.map_or(0, |old| old.size_bytes),
-            new.as_ref().map_or(0, item_size_bytes),
-        );
-        self.throughput.charge_write(&led.table, partition_id, units, &writes.index_units);
-        let all_units = (units, writes.index_units.as_slice());
-        self.throughput.hot_keys.count_write(&led.table, key, (old, new.as_ref()), all_units);
+        if origin == Some(Origin::Log) {
+            let units = write_units(
+                old.map_or(0, |old| old.size_bytes),
+                new.as_ref().map_or(0, item_size_bytes),
+            );
+            self.throughput.count_replicated_write(&led.table, units, &writes.index_units);
+            let all_units = (units, writes.index_units.as_slice());
+            self.throughput.hot_keys.count_write(&led.table, key, (old, new.as_ref()), all_units);
+        }
         self.throughput.traffic.wrote(partition_id, key, writes.changes.size_bytes());
         let stored =
             writes.changes.value_of(key).map(|value| led.key.open_item(key, value)).transpose()?;
-        *held = (stored, origin.filter(|_| new.is_none()));
+        *held = (stored, version.filter(|_| new.is_none()));
         Ok(writes.changes)
     }
 }

@@ -5,14 +5,16 @@
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use stator_catalog::rows::global::{PhaseRow, Span};
+use stator_catalog::life::Life;
+use stator_catalog::rows::global::Span;
 use stator_catalog::table::even_ranges;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_table::replicated::VersionedItem;
-use stator_table::version::RegionId;
 
+use super::apply::Origin;
 use super::link::{Interrupt, Link};
+use super::proof::pruned;
 use super::protocol::{Ask, ReplicaState, Reply};
 use super::scan::{digest, is_before};
 
@@ -77,34 +79,25 @@ impl Link {
         };
         let (_, global) = self.current()?;
         let mut deletions = Vec::new();
-        if global.phase == PhaseRow::Rejoining && !faults::has(Fault::NothingPruned) {
+        if global.life() == Life::Rejoining && !faults::has(Fault::NothingPruned) {
             let lacking = own.items.iter().filter(|item| {
                 is_before(&item.position, next.as_ref()) && find(&answer.items, item).is_none()
             });
-            let deleted = lacking.filter(|item| was_delivered(item, &global.region, other));
-            deletions.extend(deleted.map(|item| VersionedItem {
-                position: item.position.clone(),
-                version: item.version.expired(),
-                attributes: None,
-            }));
+            deletions.extend(lacking.filter_map(|item| pruned(item, other)));
         }
+        let count = deletions.len();
         answer.items.retain(|item| item.beats(find(&own.items, item)));
         answer.items.extend(deletions);
-        self.receive(answer.items).await?;
+        self.receive(answer.items, Origin::Comparison).await?;
+        self.room.metrics.pruned(count);
         Ok(next)
     }
 }
 
 /// Returns the entry of the sorted `page` that has the position of `item`.
-fn find<'a>(page: &'a [VersionedItem], item: &VersionedItem) -> Option<&'a VersionedItem> {
+pub(super) fn find<'a>(
+    page: &'a [VersionedItem],
+    item: &VersionedItem,
+) -> Option<&'a VersionedItem> {
     page.get(page.binary_search_by(|held| held.position.cmp(&item.position)).ok()?)
-}
-
-/// Whether `other` has surely had the item. If it has nothing under its key now, the item was deleted, and the tombstone is gone.
-fn was_delivered(item: &VersionedItem, local: &str, other: &ReplicaState) -> bool {
-    let mut members = other.members.iter().filter(|(_, member)| !member.is_removed);
-    let origin = members.find(|(region, _)| RegionId::of(region) == item.version.region);
-    // Any other item reached the members together with this Region's own.
-    let carrier = origin.map_or(local, |(region, _)| region);
-    item.attributes.is_some() && item.version.millis() < other.member(carrier).delivered_millis
 }

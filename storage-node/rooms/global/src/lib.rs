@@ -23,45 +23,50 @@
 //! The receiver keeps the cursors in its catalog. So a rollback rolls them back too, and a source keeps no records for an absent
 //! Region.
 //!
-//! # Phases of a replica
-//!
-//! | phase | begins when | fetches items | serves items to other Regions |
-//! |---|---|---|---|
-//! | `Replicating` | the table joins, or a rejoin ends | yes | yes |
-//! | `Outdated` | another Region's state or cursor shows that the replica could revive deleted items | no | no |
-//! | `Rejoining` | an administrator asks for a rejoin | yes, and deletes the items that the others have deleted | no |
-//! | `Detached` | an administrator detaches the table | no | no |
+//! [`stator_catalog::life`] has the states of a replica, and what each allows.
 //!
 //! # Modules
 //!
 //! The leader of the meta group runs one *link* for each table and other Region. In reading order:
 //!
-//! - [`protocol`]: what Regions ask each other. [`source`] answers.
-//! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have.
+//! - [`protocol`]: what Regions ask each other. [`source`] answers, with the [`state`] of its replica.
+//! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have, and [`tend`] saves the progress.
 //! - [`log`], [`scan`], [`apply`]: what the leaders of partitions do for them.
-//! - [`adopt`], [`settings`], [`upkeep`]: pure decisions on members, shared settings and tombstones.
-//! - [`plan`], [`replica_updates`], [`scaling`], [`peers`]: the requests of clients and administrators.
-//! - [`supervise`], [`report`]: which links run, and their status.
+//! - [`incarnation`], [`adopt`], [`proof`], [`settings`], [`upkeep`]: pure decisions on members, deletions, shared settings and tombstones.
+//! - [`plan`], [`replica_updates`], [`scaling`], [`preview`]: the requests of clients and administrators.
+//! - [`leave`]: drains a replica that is deleted or disassociated.
+//! - [`peers`], [`trust`]: pairing, and the rotation of the authority.
+//! - [`supervise`], [`report`]: which tasks run, and their status.
 //!
 //! Invariant: a Region takes items, members and settings only from the answers to its own calls.
 
 mod adopt;
 mod apply;
 mod compare;
+mod incarnation;
+mod leave;
 mod line;
 mod link;
 mod log;
 pub mod metrics;
+#[cfg(test)]
+mod model_test;
 mod peers;
 pub mod plan;
+mod preview;
+mod proof;
 pub mod protocol;
+mod relay;
 mod replica_updates;
 mod report;
 mod scaling;
 mod scan;
 mod settings;
 mod source;
+mod state;
 mod supervise;
+mod tend;
+mod trust;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -89,6 +94,8 @@ use stator_throughput::Throughput;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::apply::Origin;
+use self::leave::Holdup;
 use self::metrics::GlobalMetrics;
 use self::plan::Order;
 use self::report::LinkHealth;
@@ -126,6 +133,10 @@ pub struct GlobalTables {
     transport: OnceLock<Arc<dyn RegionTransport>>,
     /// The health of each link, by table and Region. Empty unless this node leads the meta group.
     health: Mutex<BTreeMap<(StorageId, String), LinkHealth>>,
+    /// What holds up each leaving replica. Empty unless this node leads the meta group.
+    departures: Mutex<BTreeMap<StorageId, Holdup>>,
+    /// Why the last attempt to advance the rotation of the authority has failed.
+    rotation_problem: Mutex<Option<String>>,
     /// Wakes the supervisor, which sleeps while no table is global.
     changed: Notify,
     metrics: GlobalMetrics,
@@ -134,7 +145,8 @@ pub struct GlobalTables {
 impl Room for GlobalTables {
     fn start(self: Arc<Self>) {
         self.cluster.run("replicate", &self, async |room| {
-            room.cluster.tasks.token().run_until_cancelled(room.supervise()).await;
+            let both = futures::future::join(room.supervise(), room.tend_trust());
+            room.cluster.tasks.token().run_until_cancelled(both).await;
         });
     }
 
@@ -162,6 +174,8 @@ impl GlobalTables {
             timing,
             transport: OnceLock::new(),
             health: Mutex::default(),
+            departures: Mutex::default(),
+            rotation_problem: Mutex::default(),
             changed: Notify::new(),
             metrics,
         })
@@ -172,7 +186,7 @@ impl GlobalTables {
         self.transport.get_or_init(|| transport);
     }
 
-    /// Carries out an administrator's join, rejoin, detach or removal of a Region for `table`.
+    /// Carries out an administrator's join, rejoin, detach, force or removal of a Region for `table`.
     ///
     /// # Errors
     /// The caller's error, or a 500 at the deadline.
@@ -201,8 +215,16 @@ impl GlobalTables {
                 .scan_as_leader(&leader, &target, &span, deadline)
                 .await
                 .map(GlobalAnswer::Scanned),
+            GlobalAsk::FinalHeads(partitions) => self
+                .final_heads_as_leader(&leader, &partitions, deadline)
+                .await
+                .map(GlobalAnswer::Heads),
             GlobalAsk::Apply(target, items) => self
-                .apply_as_leader(&leader, &target, &items, deadline)
+                .apply_as_leader(&leader, &target, &items, Origin::Log, deadline)
+                .await
+                .map(GlobalAnswer::Deferred),
+            GlobalAsk::Repair(target, items) => self
+                .apply_as_leader(&leader, &target, &items, Origin::Comparison, deadline)
                 .await
                 .map(GlobalAnswer::Deferred),
             GlobalAsk::Collect(target, from) => self
@@ -247,6 +269,7 @@ impl GlobalTables {
             })?;
             let mut global = held.clone();
             edit(&mut global);
+            plan::fit_level(&mut global, self.cluster.format_level());
             (global != *held).then(|| plan::with_global(&newest.row, global))
         };
         if self.newest(table).is_ok_and(|newest| edited(&newest).is_some()) {

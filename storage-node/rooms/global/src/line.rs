@@ -7,7 +7,7 @@ use stator_replication::rpc::{SMALL_BYTES_MAX, Sizer};
 use crate::protocol::LONG_POLL;
 
 const TIMEOUT_MIN: Duration = LONG_POLL.saturating_add(Duration::from_secs(10));
-const TIMEOUT_MAX: Duration = Duration::from_secs(240);
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(240);
 /// The target is longer than a long poll, so that waiting for changes shrinks no page.
 const PAGE: Sizer = Sizer::new(32 << 10, 8 << 20, LONG_POLL.saturating_add(Duration::from_secs(1)))
     .starting_at(1 << 20);

@@ -11,29 +11,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use stator_admin_api::LinkState;
 use stator_catalog::Table;
-use stator_catalog::message::ControlOperation;
-use stator_catalog::rows::global::{Cursor, DutyRow, GlobalRow, PhaseRow, ProgressRow};
+use stator_catalog::life::Life;
+use stator_catalog::rows::global::{Cursor, DutyRow, GlobalRow, PhaseRow, ProgressRow, ReceiptRow};
 use stator_model::error::ApiError;
 use stator_table::replicated::VersionedItem;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::adopt::{Verdict, judge, must_rejoin};
+use super::adopt::{Verdict, admit, judge, must_rejoin, note_missing, note_state, still_copying};
+use super::apply::Origin;
+use super::line::Line;
 use super::plan::Order;
-use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request, to_json};
+use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request};
 use super::report::LinkHealth;
-use super::upkeep::millis;
-use super::{GlobalTables, compare, settings, soon};
-use crate::adopt::{admit, adopt, has_rejoined, note_missing};
-use crate::line::Line;
+use super::{GlobalTables, compare, settings};
 
 const BACK_OFF_FIRST: Duration = Duration::from_millis(20);
 const BACK_OFF_MAX: Duration = Duration::from_secs(2);
 /// The interval between two requests of a link that has caught up. Each request costs the source a confirmation of each leader.
 const FETCH_EVERY: Duration = Duration::from_millis(40);
-/// How often a session saves its progress and looks at the source's settings.
-const TEND_EVERY: Duration = Duration::from_millis(500);
+/// The shortest time between two receipts. One has a cursor for each partition.
+const RECEIPT_EVERY: Duration = Duration::from_secs(2);
+/// How often a link that calls through a relay checks whether this node reaches the Region again.
+const TRY_DIRECT_EVERY: Duration = Duration::from_secs(10);
 /// How far another Region's timestamps may be ahead of this node's clock: twice what the clocks within one cluster may differ.
 pub(super) const AHEAD_MILLIS_MAX: u64 = 10_000;
 
@@ -47,7 +49,11 @@ pub(super) struct Link {
     /// How much the link has fetched. It may be ahead of the catalog's row, but never of the applied items.
     pub(super) progress: Mutex<ProgressRow>,
     /// The time up to which this task has applied the change log.
-    caught_up_millis: Mutex<Option<u64>>,
+    pub(super) caught_up_millis: Mutex<Option<u64>>,
+    /// The source's last confirmation of this Region's changes that the catalog may not have yet.
+    pub(super) receipt: Mutex<Option<ReceiptRow>>,
+    /// When the link last asked for a receipt.
+    asked_for_receipt: Mutex<Instant>,
     line: Mutex<Line>,
     /// Wakes [`Self::tend`] after progress that should be saved at once.
     pub(super) advanced: Notify,
@@ -77,6 +83,8 @@ impl Link {
             region,
             progress: Mutex::new(progress.unwrap_or_default()),
             caught_up_millis: Mutex::default(),
+            receipt: Mutex::default(),
+            asked_for_receipt: Mutex::new(Instant::now()),
             line: Mutex::default(),
             advanced: Notify::new(),
         }
@@ -85,7 +93,7 @@ impl Link {
     /// Runs one session after another, until the supervisor cancels the task.
     pub(super) async fn run(&self) -> Infallible {
         let mut state: Option<Box<ReplicaState>> = None;
-        let mut back_off = BACK_OFF_FIRST;
+        let (mut back_off, mut failures) = (BACK_OFF_FIRST, 0_u32);
         loop {
             let started = Instant::now();
             let Err(interrupt) = match state.take() {
@@ -94,16 +102,23 @@ impl Link {
             };
             match interrupt {
                 Interrupt::State(other) => {
-                    state = Some(other);
+                    (state, failures) = (Some(other), 0);
                     sleep_until(started + BACK_OFF_FIRST).await;
                 }
                 Interrupt::Problem(problem) => {
+                    if problem.state == LinkState::Unreachable {
+                        failures = failures.wrapping_add(1);
+                        self.note(|health| health.relay = self.room.relay_after(failures));
+                    }
+                    let mut was_delivering = false;
                     self.note(|health| {
-                        if health.is_delivering() {
-                            back_off = BACK_OFF_FIRST;
-                        }
+                        was_delivering = health.is_delivering();
                         health.failed(&self.table.row.name, problem);
                     });
+                    if was_delivering {
+                        back_off = BACK_OFF_FIRST;
+                        self.save_after_failure().await;
+                    }
                     sleep(back_off).await;
                     back_off = (back_off * 3 / 2).min(BACK_OFF_MAX);
                 }
@@ -118,7 +133,11 @@ impl Link {
             let own = self.room.state_for(&table, &global, &self.region, 0).await?;
             match self.ask(0, Ask::Create(Box::new(own))).await?.reply {
                 Reply::Created => self.next_duty(DutyRow::Create, DutyRow::AwaitCopy).await?,
-                reply => return Err(self.refused(reply)),
+                // Another Region may have created the same replica at the same time. It lists this one then.
+                reply => match self.ask(0, Ask::State).await?.reply {
+                    Reply::State(_) => self.next_duty(DutyRow::Create, DutyRow::AwaitCopy).await?,
+                    _ => return Err(self.refused(reply)),
+                },
             }
         }
         Err(self.refused(self.ask(0, Ask::State).await?.reply))
@@ -129,10 +148,14 @@ impl Link {
     /// A new incarnation of the source, or a link without cursors, starts at the ends of the change logs and compares the whole
     /// table.
     async fn session(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
-        self.edit(|global| {
-            global.link_mut(&self.region).is_returning = other.phase != PhaseRow::Replicating
-        })
-        .await?;
+        if other.region != self.region || other.incarnation() == 0 {
+            let text = format!(
+                "the cluster that is paired as {} is in Region {}",
+                self.region, other.region
+            );
+            return Err(Problem::stopped(text).into());
+        }
+        self.edit(|global| note_state(global, other)).await?;
         self.admit(other).await?;
         if other.phase == PhaseRow::Rejoining && self.current()?.1.phase == PhaseRow::Rejoining {
             return Err(Problem::waiting(format!("the table in {} is rejoining, too; if all Regions are, repeat `stator replica rejoin` with --keep-items in the most current one", self.region)).into());
@@ -142,7 +165,12 @@ impl Link {
                 Problem::waiting(format!("the table in {} is rejoining", self.region)).into()
             );
         }
-        let held = self.progress.lock().clone();
+        // First, so that the other Region's expiries find the TTL setting that they were made under.
+        self.follow_settings(other).await?;
+        let is_copying = self.current()?.1.link(&self.region).is_copying();
+        let held = Some(self.progress.lock().clone());
+        // What the link has compared before the copy began was an empty table.
+        let held = held.filter(|held| !is_copying || held.synced_millis == 0).unwrap_or_default();
         if held.incarnation != other.incarnation() || held.cursors.is_empty() {
             // The log is followed from before the comparison, so no change falls between the two.
             let cursors = match self.ask(other.digest, Ask::Heads).await?.reply {
@@ -166,30 +194,42 @@ impl Link {
                 ..held
             };
         }
-        futures::future::try_join3(self.follow(other), self.compare(other), self.tend(other))
-            .await
-            .map(|(never, ..)| never)
+        futures::future::try_join4(
+            self.follow(other),
+            self.compare(other),
+            self.tend(other),
+            self.leave_relay(),
+        )
+        .await
+        .map(|(never, ..)| never)
+    }
+
+    /// Returns once this node calls the source itself.
+    async fn leave_relay(&self) -> Result<(), Interrupt> {
+        while self.room.relay_of(&self.table, &self.region).is_some() {
+            sleep(TRY_DIRECT_EVERY).await;
+            let request = Request::first(&self.table.row.name, self.table.row.global(), Ask::State);
+            if self.room.call(&self.region, &request, TRY_DIRECT_EVERY).await.is_ok() {
+                self.note(|health| health.relay = None);
+            }
+        }
+        Ok(())
     }
 
     /// Judges the source's state, and records it in the catalog. Fails if the two replicas must not exchange items.
     ///
-    /// Also marks this replica as outdated if `other` proves that, and deletes the table if the Region that created it asks for
-    /// that.
+    /// Also marks this replica as outdated if `other` proves that.
     async fn admit(&self, other: &ReplicaState) -> Result<(), Problem> {
         let (table, global) = self.current()?;
         let region = &self.region;
-        if other.region != *region || other.incarnation() == 0 {
-            return Err(Problem::stopped(format!(
-                "the cluster that is paired as {region} is in Region {}",
-                other.region
-            )));
-        }
         if settings::parse(&other.definition)?.key_schema != table.key_schema {
             return Err(Problem::stopped(format!(
                 "the table in {region} has a different primary key"
             )));
         }
-        let own = self.room.state_for(&table, &global, region, other.incarnation()).await?;
+        let mut own = self.room.state_for(&table, &global, region, other.incarnation()).await?;
+        // An admitted Region has found items, or got them from a third one. This replica needs a copy if it has none.
+        own.has_items = own.has_items || other.has_items && self.room.has_items(&table).await?;
         match judge(&own, other) {
             Verdict::Admitted => {}
             Verdict::Refused(problem) => return Err(problem),
@@ -203,16 +243,13 @@ impl Link {
                 return Err(must_rejoin(&global.region));
             }
         }
-        if other.wants_deletion
-            && global.created_by.as_ref() == Some(region)
-            && other.member(&global.region).incarnation == global.incarnation()
-        {
-            let request = to_json(&serde_json::json!({ "TableName": table.row.name }));
-            self.room.cluster.control(ControlOperation::DeleteTable, request, soon()).await?;
-        }
         let now_millis = self.room.cluster.now_millis();
         self.edit(|global| admit(global, &own, other, now_millis)).await?;
-        if self.current()?.1.link(region).progress.incarnation != other.incarnation() {
+        let (_, global) = self.current()?;
+        if other.is_copying && global.life() == Life::Copying {
+            return Err(still_copying(region));
+        }
+        if global.link(region).progress.incarnation != other.incarnation() {
             return Err(Problem::waiting(format!(
                 "the table has just joined a Region other than {region}"
             )));
@@ -227,7 +264,8 @@ impl Link {
         let (cursors, mut asked) = (self.progress.lock().cursors.clone(), Instant::now());
         let mut answer = self.fetch(other, cursors, false).await?;
         loop {
-            let Answer { clock_millis, reply, items } = answer;
+            let Answer { clock_millis, waited_millis, reply, items, .. } = answer;
+            let read_after = asked + Duration::from_millis(waited_millis).min(asked.elapsed());
             let (cursors, is_complete) = match reply {
                 Reply::Changes { cursors, is_complete } => (cursors, is_complete),
                 Reply::Trimmed => {
@@ -250,7 +288,7 @@ impl Link {
                 self.fetch(other, cursors.clone(), is_complete).await
             };
             let applied = async {
-                self.receive(items).await?;
+                self.receive(items, Origin::Log).await?;
                 self.progress.lock().cursors.clone_from(&cursors);
                 let now_millis = self.room.cluster.now_millis();
                 let caught_up = is_complete.then_some(clock_millis.min(now_millis));
@@ -259,7 +297,9 @@ impl Link {
                 {
                     self.advanced.notify_one();
                 }
-                self.note(|health| health.delivered(caught_up, now_millis));
+                self.note(|health| {
+                    health.delivered(caught_up.map(|millis| (millis, read_after)), now_millis)
+                });
                 Ok(())
             };
             // A failed fetch does not cancel the changes that have arrived: they may be the last ones of their Region.
@@ -282,100 +322,43 @@ impl Link {
         // snapshot.
         let echoes = !waits && self.caught_up_millis.lock().is_none();
         let size_bytes_max = Some(self.line.lock().page_bytes());
-        self.ask(other.digest, Ask::Changes { cursors, echoes, waits, size_bytes_max }).await
-    }
-
-    /// Applies a page of fetched items, and records that the source is not silent.
-    pub(super) async fn receive(&self, items: Vec<VersionedItem>) -> Result<(), Problem> {
-        self.note(LinkHealth::received);
-        self.edit(|global| {
-            let link = global.link_mut(&self.region);
-            link.relayed_to.clear();
-            link.problem = None;
-        })
-        .await?;
-        let count = items.len();
-        self.room.apply(&self.table, items).await?;
-        self.room.metrics.received(&self.region, count);
-        Ok(())
-    }
-
-    /// Periodically saves the progress, advances the deletion of a replica, and follows the source's settings.
-    async fn tend(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
-        loop {
-            self.save(other).await?;
-            let (table, global) = self.current()?;
-            let has_all = self.caught_up_millis.lock().is_some()
-                && self.progress.lock().uncompared.is_empty();
-            // A comparison that was asked for during another begins after it, so that the first copy always ends.
-            if has_all && self.progress.lock().comparison != other.comparison {
-                return Err(Interrupt::State(Box::new(other.clone())));
-            }
-            if has_all && let Some(drain @ DutyRow::Drain { .. }) = global.link(&self.region).duty {
-                self.next_duty(
-                    drain,
-                    DutyRow::Delete { since_millis: self.room.cluster.now_millis() },
-                )
-                .await?;
-            }
-            let mut problem = other.problem.as_ref().map(|problem| {
-                format!("{} does not receive the changes of this Region: {problem}", self.region)
-            });
-            if settings::is_behind(&table.row, other) {
-                let order = Order::FollowSettings {
-                    table: table.row.name.clone(),
-                    state: Box::new(other.clone()),
-                };
-                problem = self.room.order(&order).await.err().map(|error| {
-                    format!("a setting of {} cannot be applied here: {error}", self.region)
-                });
-            }
-            self.note(|health| health.warning = problem);
-            let _due = tokio::time::timeout(TEND_EVERY, self.advanced.notified()).await;
+        let wants_receipt = self.asked_for_receipt.lock().elapsed() >= RECEIPT_EVERY;
+        if wants_receipt {
+            *self.asked_for_receipt.lock() = Instant::now();
         }
-    }
-
-    /// Writes the link's progress into the catalog if that is due, and ends a rejoin that is complete.
-    async fn save(&self, other: &ReplicaState) -> Result<(), Problem> {
-        let (timing, now_millis) = (self.room.timing, self.room.cluster.now_millis());
-        let progress = {
-            let mut progress = self.progress.lock();
-            // In coarse steps, because each is a change of the catalog and ends the other Region's session.
-            let due = progress.synced_millis + millis(timing.tombstone_retention) / 8;
-            if let Some(caught_up) = self
-                .caught_up_millis
-                .lock()
-                .filter(|caught_up| progress.uncompared.is_empty() && *caught_up >= due)
-            {
-                progress.synced_millis = caught_up;
-            }
-            progress.clone()
-        };
-        let mut is_due = false;
-        self.note(|health| is_due = health.is_checkpoint_due(timing.checkpoint_every));
-        self.edit(|global| {
-            let held = &mut global.link_mut(&self.region).progress;
-            if is_due || held.synced_millis != progress.synced_millis {
-                held.clone_from(&progress);
-            }
-            if global.phase == PhaseRow::Rejoining && has_rejoined(global) {
-                global.phase = PhaseRow::Replicating;
-            }
-            adopt(global, other, now_millis);
-        })
+        self.ask(
+            other.digest,
+            Ask::Changes { cursors, echoes, waits, size_bytes_max, wants_receipt },
+        )
         .await
     }
 
+    /// Applies a page of fetched items, and records that the source is not silent.
+    pub(super) async fn receive(
+        &self,
+        items: Vec<VersionedItem>,
+        origin: Origin,
+    ) -> Result<(), Problem> {
+        self.note(LinkHealth::received);
+        let count = items.len();
+        if count > 0 {
+            self.edit(|global| global.link_mut(&self.region).relayed_to.clear()).await?;
+        }
+        self.room.apply(&self.table, items, origin).await?;
+        self.room.metrics.received(&self.region, count);
+        self.note(LinkHealth::applied);
+        self.edit(|global| global.link_mut(&self.region).problem = None).await
+    }
+
     /// Sends `ask` to the source, and returns its answer. `state_digest` names the source's state that this link has accepted.
-    ///
-    /// Refuses an answer whose timestamps are far ahead, because its items would beat all local writes until that time.
     pub(super) async fn ask(&self, state_digest: u64, ask: Ask) -> Result<Answer, Interrupt> {
         let incarnation = self.table.row.global().map_or(0, GlobalRow::incarnation);
         let has_items = matches!(ask, Ask::Changes { .. } | Ask::Compare { .. });
         let request =
             Request { table: self.table.row.name.clone(), incarnation, state_digest, ask };
         let (within, sent) = (self.line.lock().timeout(has_items), Instant::now());
-        let answer = self.room.call(&self.region, &request, within).await;
+        let relay = self.room.relay_of(&self.table, &self.region);
+        let answer = self.room.call_through(relay, &self.region, &request, within).await;
         if has_items {
             let size = |item: &VersionedItem| {
                 item.attributes.as_ref().map_or(0, |bytes| bytes.len()) + item.position.len()
@@ -383,26 +366,13 @@ impl Link {
             let bytes = answer.as_ref().ok().map(|answer| answer.items.iter().map(size).sum());
             self.line.lock().note(bytes, sent.elapsed());
         }
-        let answer = answer?;
+        let mut answer = answer?;
         self.note(LinkHealth::answered);
-        let now_millis = self.room.cluster.now_millis();
-        let of_state = match &answer.reply {
-            Reply::State(other) => other
-                .members
-                .values()
-                .map(|member| member.incarnation)
-                .fold(other.horizon_millis, u64::max),
-            _ => 0,
-        };
-        let newest = answer
-            .items
-            .iter()
-            .map(|item| item.version.millis())
-            .fold(answer.clock_millis.max(of_state), u64::max);
-        if newest > now_millis + AHEAD_MILLIS_MAX {
-            let (region, seconds) = (&self.region, (newest - now_millis) / 1_000);
-            return Err(Problem::stopped(format!("the timestamps of {region} are {seconds} s ahead of this Region's clock, so its changes are held back; correct the clock that is wrong")).into());
+        if let Some(receipt) = answer.receipt.take() {
+            *self.receipt.lock() = Some(receipt);
         }
+        let now_millis = self.room.cluster.now_millis();
+        check_times(&self.region, &answer, now_millis)?;
         if let Reply::NoTable { cluster_id } = answer.reply {
             self.edit(|global| note_missing(global, &self.region, cluster_id, now_millis)).await?;
         }
@@ -418,7 +388,7 @@ impl Link {
     }
 
     /// Replaces the link's duty `done` with `next`. Any other duty stays.
-    async fn next_duty(&self, done: DutyRow, next: DutyRow) -> Result<(), Problem> {
+    pub(super) async fn next_duty(&self, done: DutyRow, next: DutyRow) -> Result<(), Problem> {
         self.edit(|global| {
             let duty = &mut global.link_mut(&self.region).duty;
             if *duty == Some(done) {
@@ -429,7 +399,10 @@ impl Link {
     }
 
     /// Edits the table's global row, unless the source has been removed or this replica has rejoined.
-    async fn edit(&self, edit: impl Fn(&mut GlobalRow) + Send + Sync) -> Result<(), Problem> {
+    pub(super) async fn edit(
+        &self,
+        edit: impl Fn(&mut GlobalRow) + Send + Sync,
+    ) -> Result<(), Problem> {
         Ok(self
             .room
             .edit(&self.table, |global| {
@@ -455,4 +428,26 @@ impl Link {
             change(health);
         }
     }
+}
+
+/// Refuses the answer of a Region whose clock is far ahead, because each of its writes would beat later ones.
+///
+/// Items that it wrote before its clock was corrected do pass. To hold them back would only let them beat more writes.
+fn check_times(region: &str, answer: &Answer, now_millis: u64) -> Result<(), Problem> {
+    let seconds_ahead = |millis: u64| {
+        (millis > now_millis + AHEAD_MILLIS_MAX).then(|| (millis - now_millis) / 1_000)
+    };
+    if let Some(seconds) = seconds_ahead(answer.clock_millis) {
+        return Err(Problem::stopped(format!(
+            "the timestamps of {region} are {seconds} s ahead of this Region's clock, so its changes are held back; correct the clock \
+             that is wrong"
+        )));
+    }
+    let Reply::State(other) = &answer.reply else { return Ok(()) };
+    let incarnations = other.members.values().map(|member| member.incarnation);
+    seconds_ahead(incarnations.fold(other.horizon_millis, u64::max)).map_or(Ok(()), |seconds| {
+        Err(Problem::stopped(format!(
+            "the table in {region} has joined while its clock was ahead, by {seconds} s from now; run `stator replica rejoin` there"
+        )))
+    })
 }

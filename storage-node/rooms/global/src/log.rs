@@ -42,25 +42,25 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const REMOVAL_MARGIN_MILLIS: u64 = 10_000;
 
 impl GlobalTables {
-    /// Returns a cursor at the end of each partition's change log.
-    pub(super) async fn heads(&self, table: &Table) -> Result<Vec<Cursor>, ApiError> {
+    /// Returns a cursor at the end of each partition's change log. `ask` is [`GlobalAsk::Heads`] or [`GlobalAsk::FinalHeads`].
+    pub(super) async fn heads(
+        &self,
+        table: &Table,
+        ask: fn(Vec<PartitionId>) -> GlobalAsk,
+    ) -> Result<Vec<Cursor>, ApiError> {
         let mut by_group: BTreeMap<GroupId, Vec<PartitionId>> = BTreeMap::new();
         for partition in &table.row.partitions {
             by_group.entry(partition.group_id).or_default().push(partition.partition_id);
         }
         let heads = try_join_all(
-            by_group.into_iter().map(|(group, partitions)| self.heads_in(group, partitions)),
+            by_group.into_iter().map(|(group, partitions)| self.heads_in(group, ask(partitions))),
         );
         Ok(heads.await?.concat())
     }
 
-    /// Returns the cursors at the ends of the change logs of `partitions`, which all belong to `group`.
-    async fn heads_in(
-        &self,
-        group: GroupId,
-        partitions: Vec<PartitionId>,
-    ) -> Result<Vec<Cursor>, ApiError> {
-        match self.ask_group(group, GlobalAsk::Heads(partitions), soon()).await? {
+    /// Returns the cursors at the ends of the change logs that `ask` names, which all belong to `group`.
+    async fn heads_in(&self, group: GroupId, ask: GlobalAsk) -> Result<Vec<Cursor>, ApiError> {
+        match self.ask_group(group, ask, soon()).await? {
             GlobalAnswer::Heads(heads) => Ok(heads),
             _ => Err(unexpected()),
         }
@@ -101,7 +101,9 @@ impl GlobalTables {
                     let heads = self
                         .heads_in(
                             *group,
-                            cursors.iter().map(|cursor| cursor.partition_id).collect(),
+                            GlobalAsk::Heads(
+                                cursors.iter().map(|cursor| cursor.partition_id).collect(),
+                            ),
                         )
                         .await;
                     if !heads.is_ok_and(|heads| {
@@ -259,6 +261,20 @@ impl GlobalTables {
             )
         };
         partitions.iter().map(head).collect()
+    }
+
+    /// As [`Self::heads_as_leader`], for partitions that accept no new writes. Fails while a transaction may still commit one.
+    pub(super) async fn final_heads_as_leader(
+        &self,
+        leader: &Leader,
+        partitions: &[PartitionId],
+        deadline: Instant,
+    ) -> Result<Vec<Cursor>, Refusal> {
+        if !leader.locks(|holder| partitions.contains(&holder.partition_id))?.is_empty() {
+            return Err(Refusal::NotExecuted);
+        }
+        leader.local.settle_writes(deadline).await?;
+        self.heads_as_leader(leader, partitions, deadline).await
     }
 
     /// Reads the records after each cursor, as the leader of their group. The cursors share one budget of bytes.

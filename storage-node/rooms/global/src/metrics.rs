@@ -19,6 +19,8 @@ pub struct GlobalMetrics {
     lag: Family<LinkLabels, Gauge<f64, AtomicU64>>,
     stalled: Family<LinkLabels, Gauge>,
     received: Family<[(&'static str, String); 1], Counter>,
+    refused_expiries: Counter,
+    pruned: Counter,
     shown: Arc<Mutex<BTreeSet<LinkLabels>>>,
 }
 
@@ -42,7 +44,25 @@ impl GlobalMetrics {
             "Items and deletions received from another Region",
             metrics.received.clone(),
         );
+        registry.register(
+            "global_table_refused_expiries",
+            "Items that another Region has expired, and that this one has sent back",
+            metrics.refused_expiries.clone(),
+        );
+        registry.register(
+            "global_table_pruned_items",
+            "Items that a rejoin has removed because another Region has had them and deleted them",
+            metrics.pruned.clone(),
+        );
         metrics
+    }
+
+    pub(super) fn refused_expiry(&self) {
+        self.refused_expiries.inc();
+    }
+
+    pub(super) fn pruned(&self, items: usize) {
+        self.pruned.inc_by(items as u64);
     }
 
     pub(super) fn received(&self, region: &str, items: usize) {
@@ -56,7 +76,9 @@ impl GlobalMetrics {
         for table in tables {
             for link in table.replicas {
                 let labels = [("table", table.name.clone()), ("source_region", link.region)];
-                self.stalled.get_or_create(&labels).set(link.problem.is_some().into());
+                self.stalled
+                    .get_or_create(&labels)
+                    .set((link.problem.is_some() || table.problem.is_some()).into());
                 if let Some(lag) = link.lag_seconds {
                     self.lag.get_or_create(&labels).set(lag);
                 } else {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_admin_api::Peer;
-use stator_catalog::rows::global::{PEERS_KEY, PeerRow, PeersRow};
+use stator_catalog::rows::global::{
+    AuthorityKey, PEERS_KEY, PeerRow, PeersExtras, PeersRow, RotationRow,
+};
 use stator_core::change::{Change, catalog_write};
-use stator_kit::clock::WallClock as _;
 use stator_kit::task::boxed;
 use stator_kit::tls::CertificateFacts;
-use stator_kit::tls::issue::CertificateAuthority;
 use stator_model::error::ApiError;
 
 use super::adopt::MEMBERS_MAX;
@@ -21,11 +21,21 @@ use super::{GlobalTables, soon};
 #[derive(Serialize, Deserialize)]
 pub(super) enum PeersOrder {
     /// Stores the cluster's authority. Has no effect if the cluster has one.
-    Initialize { certificate: String, key: String },
+    Initialize {
+        certificate: String,
+        /// In PEM. Empty if `sealed_key` has it.
+        key: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        sealed_key: Option<Bytes>,
+    },
     /// Trusts a Region, or replaces its address and certificate.
     Add(Peer),
     /// Stops trusting a Region.
     Remove { region: String },
+    /// Begins a rotation to this authority, unless one is under way. Since format level 4.
+    Rotate { certificate: String, key: AuthorityKey },
+    /// Replaces the certificates of a Region, unless they are no longer those in `held`. Release 0.3 refuses it.
+    Retrust { region: String, held: String, certificate: String },
 }
 
 impl GlobalTables {
@@ -47,21 +57,21 @@ impl GlobalTables {
     #[boxed]
     pub async fn identity(&self) -> Result<Peer, ApiError> {
         let region = self.cluster.region().to_owned();
+        self.cluster.barrier(soon()).await?;
         if self.peers().is_none() {
-            let authority = CertificateAuthority::new(
-                &format!("Stator replication of {region}"),
-                self.cluster.clock.now(),
-            );
-            let authority = authority.map_err(|problem| ApiError::internal(problem.to_string()))?;
-            let (certificate, key) =
-                (authority.certificate_pem().to_owned(), authority.key_pem().expose().to_owned());
-            self.order(&Order::Peers(PeersOrder::Initialize { certificate, key })).await?;
+            let (certificate, key) = self.new_authority()?;
+            let (key, sealed_key) = match key {
+                AuthorityKey::Plain(pem) => (pem, None),
+                AuthorityKey::Sealed(sealed) => (String::new(), Some(sealed)),
+            };
+            self.order(&Order::Peers(PeersOrder::Initialize { certificate, key, sealed_key }))
+                .await?;
             self.cluster.barrier(soon()).await?;
         }
         let row = self
             .peers()
             .ok_or_else(|| ApiError::internal("the catalog lacks the new authority"))?;
-        Ok(Peer { region, address: String::new(), certificate: row.certificate.clone() })
+        Ok(Peer { region, address: String::new(), certificate: row.published_certificates() })
     }
 
     /// Pairs this cluster with `peer`. Replaces an earlier peer of the same Region.
@@ -90,8 +100,24 @@ pub(super) fn plan(order: PeersOrder, planner: GlobalPlanner<'_>) -> Result<Chan
     let held = planner.state.peers.as_deref().filter(|row| row.cluster_id == cluster_id);
     let row = match (order, held.cloned()) {
         (PeersOrder::Initialize { .. }, Some(row)) => row,
-        (PeersOrder::Initialize { certificate, key }, None) => {
-            PeersRow { cluster_id, certificate, key, peers: Default::default() }
+        (PeersOrder::Initialize { certificate, key, sealed_key }, None) => {
+            let extras = PeersExtras { sealed_key, rotation: None };
+            PeersRow { cluster_id, certificate, key, peers: Default::default(), extras }
+        }
+        (PeersOrder::Rotate { certificate, key }, Some(mut row)) => {
+            row.extras.rotation.get_or_insert(RotationRow::Announcing { certificate, key });
+            row
+        }
+        (PeersOrder::Rotate { .. }, None) => {
+            return Err(ApiError::validation(
+                "This cluster has no authority, because it was never paired",
+            ));
+        }
+        (PeersOrder::Retrust { region, held, certificate }, Some(mut row)) => {
+            if let Some(peer) = row.peers.get_mut(&region).filter(|peer| peer.certificate == held) {
+                peer.certificate = certificate;
+            }
+            row
         }
         (PeersOrder::Add(peer), Some(mut row)) => {
             row.peers.insert(peer.region.clone(), validated(peer, &planner.cluster.region)?);
@@ -101,7 +127,12 @@ pub(super) fn plan(order: PeersOrder, planner: GlobalPlanner<'_>) -> Result<Chan
             row.peers.remove(&region);
             row
         }
-        (PeersOrder::Remove { region } | PeersOrder::Add(Peer { region, .. }), _) => {
+        (
+            PeersOrder::Remove { region }
+            | PeersOrder::Retrust { region, .. }
+            | PeersOrder::Add(Peer { region, .. }),
+            _,
+        ) => {
             return Err(ApiError::validation(format!(
                 "Region {region} is not paired with this cluster"
             )));

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use stator_admin_api::ReplicationChange;
-use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow, StampRow};
+use stator_catalog::life::{Event, Life};
+use stator_catalog::rows::global::{Departure, GlobalExtras, GlobalRow, PhaseRow, StampRow};
 use stator_catalog::rows::{ClusterRow, CountersRow, TableRow};
 use stator_catalog::{CatalogState, Table};
 use stator_core::change::{Change, change_of};
@@ -16,13 +17,13 @@ use stator_tables::stream_plan::take_stream;
 use stator_volume::identity::names::is_region;
 
 use super::adopt::MEMBERS_MAX;
-use super::link::AHEAD_MILLIS_MAX;
 use super::peers::PeersOrder;
 use super::protocol::ReplicaState;
 use super::{peers, settings};
-use crate::adopt::{adopt, change_member, remove_member};
+use crate::adopt::remove_member;
+use crate::incarnation::{add_member, begin_rejoin, detach, new_replica, next_incarnation};
+use crate::proof::note_first_incarnation;
 use crate::settings::{follow_settings, ttl_of};
-use crate::upkeep::ask_for_comparison;
 
 const REGION_LENGTH_MAX: usize = 64;
 /// The stream that a global table needs. Its records are the change log that other Regions fetch.
@@ -31,9 +32,9 @@ const STREAM: Option<StreamViewType> = Some(StreamViewType::NewAndOldImages);
 /// A command for the leader of the meta group: the body of `ControlOperation::Global`, as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Order {
-    /// An administrator's join, rejoin, detach or removal of a Region.
+    /// An administrator's join, rejoin, detach, force or removal of a Region.
     Change { table: String, change: ReplicationChange },
-    /// An UpdateTable request with `ReplicaUpdates`, as JSON.
+    /// An UpdateTable request with `ReplicaUpdates` or `DisassociationProtectionEnabled`, as JSON.
     UpdateReplicas { request: String },
     /// Creates a table as a replica of the one that has `state`.
     CreateReplica { state: Box<ReplicaState> },
@@ -65,7 +66,7 @@ pub fn plan_global(
     let order = serde_json::from_slice(body)
         .map_err(|_| ApiError::internal("unreadable order for a global table"))?;
     let global = GlobalPlanner { planner, state, cluster };
-    let row = match order {
+    let mut row = match order {
         Order::Peers(order) => return peers::plan(order, global),
         Order::UpdateReplicas { request } => {
             return global.update_replicas(request.as_bytes(), counters);
@@ -76,18 +77,18 @@ pub fn plan_global(
         }
         Order::FollowSettings { table, state: other } => {
             let table = active(state, &table)?;
-            follow_settings(planner, table, global_of(table)?, &other, counters)?
+            follow_settings(planner, table, &global_of(table)?, &other, counters)?
         }
         Order::MarkOutdated { table, incarnation } => {
             let table = active(state, &table)?;
             let mut global = global_of(table)?;
-            let is_attached = matches!(global.phase, PhaseRow::Replicating | PhaseRow::Rejoining);
-            if global.incarnation() == incarnation && is_attached {
-                global.phase = PhaseRow::Outdated;
+            if global.incarnation() == incarnation {
+                global.advance(Event::ProvedOutdated);
             }
             with_global(&table.row, global)
         }
     };
+    row.extras.global.iter_mut().for_each(|global| fit_level(global, state.formats.level));
     let is_same = find(state, &row.name).is_ok_and(|held| held.row == row);
     Ok(if is_same { Change::default() } else { change_of(&row, Vec::new()) })
 }
@@ -100,12 +101,23 @@ impl GlobalPlanner<'_> {
         change: ReplicationChange,
         counters: &CountersRow,
     ) -> Result<TableRow, ApiError> {
-        let now_millis = self.planner.now_millis;
+        let (name, now_millis) = (&table.row.name, self.planner.now_millis);
         let (mut global, regions) = match change {
             ReplicationChange::Detach => {
                 let mut global = global_of(table)?;
-                if !matches!(global.phase, PhaseRow::Detached { .. }) {
-                    global.phase = PhaseRow::Detached { since_millis: now_millis };
+                detach(&mut global, now_millis);
+                return Ok(with_global(&table.row, global));
+            }
+            ReplicationChange::Force => {
+                let mut global = global_of(table)?;
+                match global.life() {
+                    Life::Leaving(Departure::Disassociation) => detach(&mut global, now_millis),
+                    _ if global.advance(Event::Drained) => {}
+                    _ => {
+                        return Err(ApiError::validation(format!(
+                            "The replica of {name} in this Region is neither being deleted nor disassociated"
+                        )));
+                    }
                 }
                 return Ok(with_global(&table.row, global));
             }
@@ -113,8 +125,7 @@ impl GlobalPlanner<'_> {
                 let mut global = global_of(table)?;
                 if region == global.region || !global.members.contains_key(&region) {
                     return Err(ApiError::validation(format!(
-                        "{region} is not one of the other Regions of table {}",
-                        table.row.name
+                        "{region} is not one of the other Regions of table {name}"
                     )));
                 }
                 remove_member(&mut global, &region, now_millis);
@@ -129,11 +140,9 @@ impl GlobalPlanner<'_> {
                 (global, regions)
             }
             ReplicationChange::Rejoin { regions, keep_items } => {
-                let phase = if keep_items { PhaseRow::Replicating } else { PhaseRow::Rejoining };
-                (
-                    GlobalRow { phase, is_commanded: true, ..self.new_incarnation(&table.row) },
-                    regions,
-                )
+                let mut global = self.new_incarnation(&table.row);
+                begin_rejoin(&mut global, keep_items);
+                (global, regions)
             }
         };
         for region in regions.iter().filter(|region| **region != self.cluster.region) {
@@ -166,55 +175,35 @@ impl GlobalPlanner<'_> {
                 )))
             }
             Some(global) => Ok(global.clone()),
-            None => Ok(self.new_incarnation(&table.row)),
+            None => {
+                let mut global = self.new_incarnation(&table.row);
+                // Without its gap, a table from a backup would claim too much.
+                if self.state.formats.level >= FormatLevel::REPLICA_LIFE {
+                    note_first_incarnation(&mut global, table.row.created_millis);
+                }
+                Ok(global)
+            }
         }
     }
 
-    /// Returns the global row of a new incarnation. It keeps the list of Regions, and forgets all progress with them.
+    /// Returns the global row of a new incarnation, with a stamp for each shared setting of the table.
     fn new_incarnation(self, row: &TableRow) -> GlobalRow {
-        let earlier = row.global().cloned().unwrap_or_default();
-        // No other Region has accepted an incarnation from a clock that was far ahead.
-        let now_millis = self.planner.now_millis;
-        let next = Some(earlier.incarnation().saturating_add(1))
-            .filter(|next| *next <= now_millis + AHEAD_MILLIS_MAX);
-        let incarnation = now_millis.max(next.unwrap_or_default());
-        let GlobalRow { mut members, mut stamps, merges, created_by, applied_overrides, .. } =
-            earlier;
-        let region = self.cluster.region.clone();
-        for member in members.values_mut() {
-            (member.incarnation, member.delivered_millis) = (0, 0);
-        }
-        members.entry(region.clone()).or_default().incarnation = incarnation;
+        let (earlier, region) = (row.global().cloned().unwrap_or_default(), &self.cluster.region);
+        let mut global = next_incarnation(earlier, region, self.planner.now_millis);
+        global.cluster_id = self.planner.cluster_id;
         for name in row.shared_setting_names() {
-            stamps.entry(name).or_insert_with(|| StampRow { millis: 0, region: region.clone() });
+            global
+                .stamps
+                .entry(name)
+                .or_insert_with(|| StampRow { millis: 0, region: region.clone() });
         }
-        GlobalRow {
-            region,
-            cluster_id: self.planner.cluster_id,
-            members,
-            stamps,
-            merges,
-            created_by,
-            applied_overrides,
-            ..GlobalRow::default()
-        }
+        global
     }
 
-    /// Adds `region` to the members, or brings it back if it was removed.
-    ///
-    /// A member that is new here gets the change time 0. So if another Region knows that it was removed, that removal wins.
+    /// Adds `region` to the members, if its name is valid and the table has room for it.
     pub(super) fn add(self, global: &mut GlobalRow, region: &str) -> Result<(), ApiError> {
         check_region(region)?;
-        if global.members.entry(region.to_owned()).or_default().is_removed {
-            change_member(global, region, self.planner.now_millis).is_removed = false;
-            let link = global.link_mut(region);
-            (link.duty, link.problem) = (None, None);
-            // The stream may have been off since the removal, so the Region must compare its items.
-            ask_for_comparison(link, self.planner.now_millis);
-        }
-        if global.current_millis == 0 {
-            global.horizon_millis = 0;
-        }
+        add_member(global, region, self.planner.now_millis);
         if global.members.len() > MEMBERS_MAX {
             return Err(ApiError::validation(format!(
                 "A table can have {MEMBERS_MAX} Regions, including those that were removed"
@@ -262,18 +251,8 @@ impl GlobalPlanner<'_> {
                 Err(replica_exists(&wanted.table_name))
             };
         }
-        let mut global = GlobalRow {
-            region: region.clone(),
-            cluster_id: self.planner.cluster_id,
-            created_by: Some(creator.region.clone()),
-            stamps: creator.stamps.clone(),
-            ..GlobalRow::default()
-        };
-        let incarnation =
-            self.planner.now_millis.max(creator.member(region).incarnation.saturating_add(1));
-        global.members.entry(region.clone()).or_default().incarnation = incarnation;
-        adopt(&mut global, creator, self.planner.now_millis);
-        global.link_mut(&creator.region).duty = Some(DutyRow::Copy);
+        let mut global = new_replica(creator, region, self.planner.now_millis);
+        global.cluster_id = self.planner.cluster_id;
         settings::apply_overrides(&mut global, &mut wanted);
         let mut row = self.planner.new_table(wanted.into(), self.state, self.cluster, counters)?;
         take_stream(&mut row, STREAM, self.planner.now_millis);
@@ -286,6 +265,21 @@ impl GlobalPlanner<'_> {
 pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     if state.formats.level < FormatLevel::GLOBAL_TABLES {
         return Err(needs_level("global tables", FormatLevel::GLOBAL_TABLES, state.formats.level));
+    }
+    Ok(())
+}
+
+/// Drops what the row cannot store at the cluster's format level.
+pub(super) fn fit_level(global: &mut GlobalRow, level: FormatLevel) {
+    if level < FormatLevel::REPLICA_LIFE {
+        global.extras = GlobalExtras::default();
+    }
+}
+
+/// Fails unless the cluster's format level has `what`, which level 4 has added.
+pub(super) fn check_level_4(state: &CatalogState, what: &str) -> Result<(), ApiError> {
+    if state.formats.level < FormatLevel::REPLICA_LIFE {
+        return Err(needs_level(what, FormatLevel::REPLICA_LIFE, state.formats.level));
     }
     Ok(())
 }
@@ -315,7 +309,7 @@ pub(super) fn active<'a>(state: &'a CatalogState, name: &str) -> Result<&'a Tabl
     Ok(table)
 }
 
-fn global_of(table: &Table) -> Result<GlobalRow, ApiError> {
+pub(super) fn global_of(table: &Table) -> Result<GlobalRow, ApiError> {
     table.row.global().cloned().ok_or_else(|| {
         ApiError::validation(format!("Table {} is not a global table", table.row.name))
     })

@@ -8,9 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use stator_admin_api::LinkState;
+use stator_admin_api::{LinkCause, LinkState};
 use stator_catalog::message::Refusal;
-use stator_catalog::rows::global::{Cursor, MemberRow, PhaseRow, Span, StampRow};
+use stator_catalog::rows::global::{
+    Cursor, Departure, GapRow, GlobalRow, IndexOverridesRow, MemberRow, PhaseRow, ReceiptRow, Span,
+    StampRow,
+};
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
 use stator_table::replicated::VersionedItem;
@@ -24,7 +27,7 @@ pub(super) const LONG_POLL: Duration = Duration::from_secs(5);
 /// A request from one Region, the *caller*, to another, the *source*.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// The table's name, which is equal in all Regions.
+    /// The table's name, which is equal in all Regions. Empty in a request about trust.
     pub table: String,
     /// The incarnation of the caller's replica, or 0 if its table is not global.
     pub incarnation: u64,
@@ -38,7 +41,7 @@ pub struct Request {
 /// What a Region can ask of another.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Ask {
-    /// Return the replica's state. The caller sends the digest 0 with it.
+    /// Return the replica's state. The caller sends the digest 0 with it. The answer also has a receipt.
     State,
     /// Create the table as a replica of the caller's.
     Create(Box<ReplicaState>),
@@ -55,6 +58,9 @@ pub enum Ask {
         /// About how many bytes the caller's link carries in time. Release 0.3 neither sends nor reads it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         size_bytes_max: Option<usize>,
+        /// Whether the answer should have a receipt. Release 0.3 neither sends nor reads it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        wants_receipt: bool,
     },
     /// Return a page of items and tombstones, unless it equals the caller's.
     Compare {
@@ -67,6 +73,17 @@ pub enum Ask {
     AutoScaling(ScalingStep),
     /// Return the body of the update that the ticket names.
     ScalingUpdate(Ticket),
+    /// As `Compare`, for a caller that is listed but not admitted, and only counts. Release 0.3 knows none of the next three.
+    Preview {
+        /// The positions that the caller's page covers.
+        span: Span,
+        /// The digest of the caller's page.
+        digest: u64,
+    },
+    /// Return the certificates of your authority.
+    Authority,
+    /// Fetch the certificates of the caller's authority from its paired address, and trust only those.
+    RefreshTrust,
 }
 
 /// A step of DescribeTableReplicaAutoScaling or UpdateTableReplicaAutoScaling in another Region, which answers with its settings.
@@ -94,6 +111,12 @@ pub struct Ticket {
 pub struct Answer {
     /// The source's time before it read anything, in milliseconds since 1970.
     pub(super) clock_millis: u64,
+    /// For how long the source held the request before it read anything.
+    #[serde(default)]
+    pub(super) waited_millis: u64,
+    /// What the source has fetched from the caller's incarnation, if the caller has asked for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) receipt: Option<ReceiptRow>,
     /// The outcome of the request.
     pub reply: Reply,
     /// The items and deletions of [`Reply::Changes`] or [`Reply::Items`]. They travel in postcard, after the JSON.
@@ -141,6 +164,8 @@ pub enum Reply {
     AutoScaling(Result<serde_json::Value, stator_scaling::Error>),
     /// The request body, unless the ticket is unknown.
     ScalingUpdate(Option<String>),
+    /// In PEM: those of the source for [`Ask::Authority`], and those that it now has of the caller for [`Ask::RefreshTrust`].
+    Certificates(String),
 }
 
 /// What a replica tells one other replica, the *reader*, about itself. It changes rarely. Times are in milliseconds since 1970.
@@ -151,14 +176,27 @@ pub struct ReplicaState {
     pub digest: u64,
     pub(super) region: String,
     pub(super) cluster_id: u128,
+    /// A leaving replica reports `Replicating`, because release 0.3 knows no phase for it.
     pub(super) phase: PhaseRow,
+    /// Whether the replica is still receiving its first copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_copying: bool,
+    /// Set while the replica is leaving.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) departure: Option<Departure>,
+    /// When each Region made writes that the replica may never have had.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) gaps: BTreeMap<String, Vec<GapRow>>,
+    /// The read capacity in which the indexes of each Region differ from the others.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) index_overrides: BTreeMap<String, IndexOverridesRow>,
     /// All Regions of the table as this replica knows them, including its own and those that were removed.
     pub(super) members: BTreeMap<String, MemberRow>,
     /// Whether the replica has items, or is about to copy some. The value is current only until the reader is admitted.
     pub(super) has_items: bool,
     /// Whether the replica may join a table that has items, too.
     pub(super) merges: bool,
-    /// Whether an administrator has asked for this incarnation to rejoin, and it is not admitted yet.
+    /// Whether an administrator has asked for this incarnation to rejoin, and it has not met all of its Regions yet.
     pub(super) is_commanded: bool,
     /// The table's settings, as the JSON of a CreateTable request.
     pub(super) definition: String,
@@ -176,7 +214,7 @@ pub struct ReplicaState {
     pub(super) filled_from: u64,
     /// A change of this value makes the reader compare all its items with the replica's.
     pub(super) comparison: u64,
-    /// Why the replica has received nothing from the reader for a long time.
+    /// Why the replica does not receive the reader's changes.
     pub(super) problem: Option<String>,
     /// The Region that created the replica, and that alone may ask for its deletion.
     pub(super) created_by: Option<String>,
@@ -197,6 +235,15 @@ pub struct ReplicaState {
 pub(super) struct Problem {
     pub(super) state: LinkState,
     pub(super) text: String,
+    pub(super) cause: Option<LinkCause>,
+}
+
+impl Request {
+    /// Returns a request from a caller that has accepted no state of the source. `global` is the row of its own replica.
+    pub(super) fn first(table: &str, global: Option<&GlobalRow>, ask: Ask) -> Self {
+        let incarnation = global.map_or(0, GlobalRow::incarnation);
+        Self { table: table.to_owned(), incarnation, state_digest: 0, ask }
+    }
 }
 
 impl ReplicaState {
@@ -238,16 +285,16 @@ impl Answer {
 impl Problem {
     /// Returns a problem that lasts until the other Region, or its administrator, has taken a step.
     pub(super) fn waiting(text: String) -> Self {
-        Self { state: LinkState::WaitingForPeer, text }
+        Self { state: LinkState::WaitingForPeer, text, cause: None }
     }
 
     /// Returns a problem that an administrator has to resolve.
     pub(super) fn stopped(text: String) -> Self {
-        Self { state: LinkState::Stopped, text }
+        Self { state: LinkState::Stopped, text, cause: None }
     }
 
     fn unreachable(text: String) -> Self {
-        Self { state: LinkState::Unreachable, text }
+        Self { state: LinkState::Unreachable, text, cause: None }
     }
 
     /// Returns the problem that an unexpected reply from `region` stands for.
@@ -255,7 +302,7 @@ impl Problem {
         match reply {
             Reply::NoTable { .. } => Self::waiting(format!("{region} has no table of this name")),
             Reply::NotShared => Self::waiting(format!(
-                "the table in {region} does not list this Region as a replica; add it there, with `stator replica join` or in the manifest"
+                "the table in {region} does not list this Region as a replica; add it there, with `stator replica join` or in the manifest, or run `stator replica rejoin` there if it was detached"
             )),
             Reply::NotAdmitted => Self::waiting(format!(
                 "{region} has not accepted this replica yet; if that lasts, see the status there"
@@ -270,6 +317,7 @@ impl From<ApiError> for Problem {
     fn from(error: ApiError) -> Self {
         Self {
             state: LinkState::Unknown,
+            cause: None,
             text: format!("this Region cannot take changes now: {error}"),
         }
     }
@@ -289,12 +337,18 @@ impl GlobalTables {
         request: &Request,
         within: Duration,
     ) -> Result<Answer, Problem> {
-        let answered = match self.transport.get() {
-            Some(transport) => {
-                transport.call(region, to_json(request), Instant::now() + within).await
-            }
-            None => Err(RegionError::NotPaired),
-        };
+        self.call_through(None, region, request, within).await
+    }
+
+    /// As [`Self::call`]. With a `relay`, that node of this cluster makes the call.
+    pub(super) async fn call_through(
+        &self,
+        relay: Option<NodeId>,
+        region: &str,
+        request: &Request,
+        within: Duration,
+    ) -> Result<Answer, Problem> {
+        let answered = self.send(relay, region, to_json(request), Instant::now() + within).await;
         let bytes = answered.map_err(|error| match error {
             RegionError::NotPaired => Problem::waiting(format!(
                 "Region {region} is not paired with this cluster; pair them with `stator peer`"

@@ -1,17 +1,23 @@
 //! The health of the links, and the status that the admin API shows.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use stator_admin_api::{
-    GlobalTableStatus, LinkState, LocalReplicaState, Peer, ReplicaLinkStatus, ReplicationStatus,
+    GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, Peer, ReplicaLinkStatus,
+    ReplicationStatus,
 };
 use stator_catalog::Table;
+use stator_catalog::life::Life;
 use stator_catalog::message::global::{GlobalAnswer, GlobalAsk};
-use stator_catalog::rows::global::{LinkRow, PhaseRow};
+use stator_catalog::rows::global::{
+    GlobalRow, INDEX_CAPACITY_PREFIX, INDEX_SETTING_PREFIX, LinkRow, ProgressRow, StampRow,
+};
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
-use stator_replication::GroupId;
+use stator_replication::{GroupId, NodeId};
+use stator_types::Hlc;
 use tokio::time::Instant;
 
 use super::adopt::must_rejoin;
@@ -19,30 +25,43 @@ use super::protocol::Problem;
 use super::upkeep::Steady;
 use super::{GlobalTables, soon, unexpected};
 
+/// A link that has not reached the end of the source's logs for this long has a backlog.
+const BACKLOG_AFTER: Duration = Duration::from_secs(2);
+
 /// What the leader of the meta group has observed of one link. It is kept in memory only.
 #[derive(Clone)]
 pub(super) struct LinkHealth {
-    /// The local incarnation, and whether the other Region is a member. The health begins anew when either changes.
-    pub(super) epoch: (u64, bool),
+    /// The incarnation of the local replica. The health begins anew when it changes.
+    pub(super) incarnation: u64,
+    /// The node that makes the link's calls, if not this one.
+    pub(super) relay: Option<NodeId>,
     pub(super) is_comparing: bool,
     /// What is wrong although the link delivers.
-    pub(super) warning: Option<String>,
+    pub(super) warning: Option<(String, Option<LinkCause>)>,
     problem: Option<Problem>,
     last_contact: Option<Instant>,
     /// When the last page of changes or items arrived, even an empty one. Before the first, when this node took the link over.
     last_page: Instant,
     last_checkpoint: Instant,
     delivering_since: Option<Instant>,
+    /// Since when no page was applied, although the link has tried.
+    failing_since: Option<Instant>,
+    /// The source's time when it last had no further changes.
     caught_up_millis: Option<u64>,
+    /// The link has applied all that the source had at this moment. `None` after a failure, until it has caught up again.
+    caught_up_at: Option<Instant>,
     /// While the link keeps up: how long its last page took from the source into the table.
     latency_millis: Option<u64>,
 }
 
 impl LinkHealth {
-    pub(super) fn new(epoch: (u64, bool)) -> Self {
+    pub(super) fn new(incarnation: u64) -> Self {
         let now = Instant::now();
         Self {
-            epoch,
+            incarnation,
+            relay: None,
+            failing_since: None,
+            caught_up_at: None,
             is_comparing: false,
             warning: None,
             problem: None,
@@ -65,8 +84,16 @@ impl LinkHealth {
         self.last_page = Instant::now();
     }
 
-    /// Records that a page of changes was applied. `caught_up_millis` is the source's time if the page reached the end of its logs.
-    pub(super) fn delivered(&mut self, caught_up_millis: Option<u64>, now_millis: u64) {
+    /// Records that a page of changes or items is in the table.
+    pub(super) fn applied(&mut self) {
+        self.failing_since = None;
+    }
+
+    /// Records that a page of changes was applied. If it reached the end of the source's logs, `caught_up` is when the source read
+    /// them, by its clock and by this node's.
+    pub(super) fn delivered(&mut self, caught_up: Option<(u64, Instant)>, now_millis: u64) {
+        let (caught_up_millis, caught_up_at) = caught_up.unzip();
+        self.caught_up_at = caught_up_at.or(self.caught_up_at);
         self.problem = None;
         self.delivering_since.get_or_insert_with(Instant::now);
         self.latency_millis =
@@ -88,7 +115,10 @@ impl LinkHealth {
                 ),
             }
         }
-        (self.problem, self.delivering_since, self.latency_millis) = (Some(problem), None, None);
+        let is_waiting = problem.state == LinkState::WaitingForPeer;
+        self.failing_since = (!is_waiting).then(|| self.failing_since.unwrap_or_else(Instant::now));
+        (self.problem, self.delivering_since, self.latency_millis, self.caught_up_at) =
+            (Some(problem), None, None, None);
     }
 
     pub(super) fn is_delivering(&self) -> bool {
@@ -104,12 +134,17 @@ impl LinkHealth {
         is_due
     }
 
-    /// Returns what the link has done for the whole last `period`, or `None` if it was neither silent nor delivering throughout.
+    /// Returns what the link has done during the last `period`, or `None` if that has changed recently.
     pub(super) fn steady(&self, period: Duration) -> Option<Steady> {
         if self.last_page.elapsed() >= period {
             return Some(Steady::Silent {
                 problem: self.problem.as_ref().map(|problem| problem.text.clone()),
             });
+        }
+        if let Some(problem) = &self.problem
+            && self.failing_since.is_some_and(|since| since.elapsed() >= period / 6)
+        {
+            return Some(Steady::Failing { problem: problem.text.clone() });
         }
         self.delivering_since.filter(|since| since.elapsed() >= period).map(|_| Steady::Delivering)
     }
@@ -120,7 +155,8 @@ impl LinkHealth {
         let caught_up = self
             .caught_up_millis
             .filter(|_| !self.is_comparing)
-            .unwrap_or(link.progress.synced_millis);
+            .unwrap_or_else(|| saved_millis(&link.progress));
+        let caught_up_for = self.caught_up_at.filter(|_| !self.is_comparing).map(|at| at.elapsed());
         let lag_millis = self
             .latency_millis
             .filter(|_| !self.is_comparing)
@@ -130,16 +166,61 @@ impl LinkHealth {
             None if !self.is_delivering() => LinkState::Unknown,
             None if !link.is_established() => LinkState::Creating,
             None if self.is_comparing => LinkState::Repairing,
+            None if self.latency_millis.is_none()
+                && caught_up_for.is_none_or(|time| time > BACKLOG_AFTER) =>
+            {
+                LinkState::CatchingUp
+            }
             None => LinkState::Active,
         };
+        let (problem, cause) =
+            self.problem.map(|problem| (problem.text, problem.cause)).or(self.warning).unzip();
         ReplicaLinkStatus {
             region: region.to_owned(),
             state,
             lag_seconds: lag_millis.map(|millis| Duration::from_millis(millis).as_secs_f64()),
             last_contact_seconds: self.last_contact.map(|contact| contact.elapsed().as_secs_f64()),
-            problem: self.problem.map(|problem| problem.text).or(self.warning),
+            caught_up_seconds: caught_up_for.map(|time| time.as_secs_f64()),
+            problem,
+            cause: cause.flatten(),
         }
     }
+}
+
+/// Returns about when a link last had all changes, by its saved progress; 0 if never.
+///
+/// The saved time advances only in steps of hours, so the newest fetched record counts too.
+fn saved_millis(progress: &ProgressRow) -> u64 {
+    let is_whole = progress.synced_millis > 0 && progress.uncompared.is_empty();
+    let records =
+        progress.cursors.iter().filter(|_| is_whole).map(|cursor| Hlc(cursor.hlc).millis());
+    records.fold(progress.synced_millis, u64::max)
+}
+
+/// Returns the Region that has last changed each shared setting, if that is another one. An index counts as one setting.
+fn settings_from(global: &GlobalRow) -> BTreeMap<String, String> {
+    let mut last: BTreeMap<String, &StampRow> = BTreeMap::new();
+    for (name, stamp) in &global.stamps {
+        let index = name.strip_prefix(INDEX_CAPACITY_PREFIX);
+        let held = last
+            .entry(
+                index
+                    .map_or_else(|| name.clone(), |index| format!("{INDEX_SETTING_PREFIX}{index}")),
+            )
+            .or_insert(stamp);
+        *held = stamp.max(held);
+    }
+    last.retain(|_, stamp| stamp.region != global.region);
+    last.into_iter().map(|(name, stamp)| (name, stamp.region.clone())).collect()
+}
+
+/// Returns why a copying replica cannot complete its copy, if no Region is left to copy from.
+fn orphaned_copy(name: &str, global: &GlobalRow) -> Option<String> {
+    let has_source = global.replicas().any(|(region, _)| global.link(region).is_copying());
+    (!has_source).then(|| format!(
+        "its source was removed before the copy was complete; add a Region with `stator replica join`, delete the table, or keep its \
+         partial items with `stator replica detach {name}`"
+    ))
 }
 
 impl GlobalTables {
@@ -179,40 +260,59 @@ impl GlobalTables {
             region: self.cluster.region().to_owned(),
             peers: peers.collect(),
             tables: tables.collect(),
+            rotation: self.rotation_status(),
         }
     }
 
     /// Returns the status of a table and its links, or `None` if the table is not global.
     pub(super) fn table_status(&self, table: &Table) -> Option<GlobalTableStatus> {
         let global = table.row.global()?;
-        let (state, problem) = match global.phase {
-            PhaseRow::Detached { .. } => (LocalReplicaState::Detached, None),
-            _ if global.cluster_id != self.cluster_id() => (LocalReplicaState::Cloned, Some(Problem::stopped("this cluster is a copy, and does not replicate; run `stator replica detach` here".to_owned()))),
-            PhaseRow::Outdated => (LocalReplicaState::Outdated, Some(must_rejoin(&global.region))),
-            PhaseRow::Rejoining => (LocalReplicaState::Rejoining, None),
-            PhaseRow::Replicating => (LocalReplicaState::Replicating, None),
+        let (state, problem) = match global.life() {
+            Life::Detached => (LocalReplicaState::Detached, None),
+            _ if global.cluster_id != self.cluster_id() => {
+                let text = "this cluster is a copy, and does not replicate; run `stator replica detach` here";
+                (LocalReplicaState::Cloned, Some(Problem::stopped(text.to_owned())))
+            }
+            Life::Outdated => {
+                let Problem { text, .. } = must_rejoin(&global.region);
+                let text = format!("{text}, or `stator replica detach` if no other Region returns");
+                (LocalReplicaState::Outdated, Some(Problem::stopped(text)))
+            }
+            Life::Rejoining => (LocalReplicaState::Rejoining, None),
+            Life::Copying => (LocalReplicaState::Copying, None),
+            Life::Leaving(_) => (LocalReplicaState::Leaving, None),
+            Life::Active | Life::Behind => (LocalReplicaState::Replicating, None),
         };
+        let holdup = self
+            .departures
+            .lock()
+            .get(&table.storage_id())
+            .cloned()
+            .filter(|_| state == LocalReplicaState::Leaving);
         let replicas = global.replicas().map(|(region, _)| {
-            let epoch = (global.incarnation(), true);
+            let incarnation = global.incarnation();
             let held = self.health.lock().get(&(table.storage_id(), region.clone())).cloned();
-            let mut health =
-                held.filter(|held| held.epoch == epoch).unwrap_or_else(|| LinkHealth::new(epoch));
+            let mut health = held
+                .filter(|held| held.incarnation == incarnation)
+                .unwrap_or_else(|| LinkHealth::new(incarnation));
             if problem.is_some() {
                 (health.problem, health.latency_millis) = (problem.clone(), None);
             }
             health.status(region, global.link(region), self.cluster.now_millis())
         });
         let removed = global.members.iter().filter(|(_, member)| member.is_removed);
-        let foreign = global.stamps.iter().filter(|(_, stamp)| stamp.region != global.region);
         Some(GlobalTableStatus {
             name: table.row.name.clone(),
             state,
+            problem: match state {
+                LocalReplicaState::Copying => orphaned_copy(&table.row.name, global),
+                _ => holdup.as_ref().and_then(|holdup| holdup.problem.clone()),
+            },
+            unsent_writes: holdup.and_then(|holdup| holdup.unsent_writes),
             merge: global.merges,
             replicas: replicas.collect(),
             removed_regions: removed.map(|(region, _)| region.clone()).collect(),
-            settings_from: foreign
-                .map(|(name, stamp)| (name.clone(), stamp.region.clone()))
-                .collect(),
+            settings_from: settings_from(global),
         })
     }
 }

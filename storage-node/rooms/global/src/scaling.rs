@@ -98,6 +98,42 @@ impl GlobalTables {
         Ok(())
     }
 
+    /// Gives a new replica the auto scaling settings that the table has in `source`.
+    pub(super) async fn inherit_auto_scaling(
+        &self,
+        table: &Table,
+        source: &str,
+    ) -> Result<(), Problem> {
+        if table.row.billing.on_demand {
+            return Ok(());
+        }
+        let (name, own) = (&table.row.name, self.cluster.region());
+        let ask = request(table, Ask::AutoScaling(ScalingStep::Describe));
+        let described = match self
+            .call_through(self.relay_of(table, source), source, &ask, UPDATE_TIMEOUT)
+            .await?
+            .reply
+        {
+            Reply::AutoScaling(described) => described,
+            reply => return Err(problem_of(source, reply)),
+        };
+        let outcome = match described
+            .and_then(|described| ReplicaUpdate::inherited(&described, own)?.command(name, own))
+        {
+            Ok(Some(command)) => self.auto_scaler.execute(&command, soon()).await?.map(drop),
+            other => other.map(drop),
+        };
+        if let Err(error) = outcome {
+            tracing::warn!(
+                table = name,
+                source,
+                problem = error.message,
+                "a new replica cannot inherit auto scaling"
+            );
+        }
+        Ok(())
+    }
+
     /// Answers [`Ask::AutoScaling`].
     pub(super) async fn scale_for(
         &self,
@@ -230,14 +266,13 @@ fn problem_of(region: &str, reply: Reply) -> Problem {
 }
 
 /// Returns the other Regions that have a replica of the table.
-fn others(table: &Table) -> Vec<&str> {
+pub(super) fn others(table: &Table) -> Vec<&str> {
     let replicas = table.row.global().into_iter().flat_map(GlobalRow::replicas);
     replicas.map(|(region, _)| region.as_str()).collect()
 }
 
 fn request(table: &Table, ask: Ask) -> Request {
-    let incarnation = table.row.global().map_or(0, GlobalRow::incarnation);
-    Request { table: table.row.name.clone(), incarnation, state_digest: 0, ask }
+    Request::first(&table.row.name, table.row.global(), ask)
 }
 
 fn refusal(error: stator_scaling::Error) -> ApiError {

@@ -28,7 +28,7 @@ const PAGE_ROWS_MAX: usize = 2_048;
 const PAGE_SIZE_BYTES_MAX: usize = 1 << 20;
 /// The most tombstones that one log entry removes. It holds their latches.
 const COLLECTED_ROWS_MAX: usize = 128;
-const FIRST_POSITION: Bytes = Bytes::from_static(&[0; 8]);
+pub(super) const FIRST_POSITION: Bytes = Bytes::from_static(&[0; 8]);
 
 /// Positions with their values, and the position up to which they are complete.
 type Rows = (Vec<(Bytes, Bytes)>, Option<Bytes>);

@@ -1,17 +1,21 @@
 //! The settings that follow from Region to Region: billing mode, write capacity, TTL and global indexes. Pure.
 //!
-//! The later change of each setting wins. Read capacity stays with its Region.
+//! The later change of each setting wins. An index's existence and its write capacity are two settings. Read capacity stays with its
+//! Region.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::Table;
 use stator_catalog::rows::global::{
-    BILLING_SETTING, GlobalRow, INDEX_SETTING_PREFIX, OverridesRow, StampRow, TTL_SETTING,
+    BILLING_SETTING, GlobalRow, INDEX_CAPACITY_PREFIX, INDEX_SETTING_PREFIX, OverridesRow,
+    StampRow, TTL_SETTING,
 };
 use stator_catalog::rows::{CountersRow, TableRow, TtlRow};
 use stator_model::error::ApiError;
 use stator_model::operations::CreateTableRequest;
 use stator_model::table::{
-    AttributeDefinition, BillingMode, OnDemandThroughput, ProvisionedThroughput, SseSpecification,
-    TableClass, TableSettings,
+    AttributeDefinition, GlobalSecondaryIndex, OnDemandThroughput, ProvisionedThroughput,
+    SseSpecification, TableClass, TableSettings,
 };
 use stator_tables::describe::chosen_settings;
 use stator_tables::plan::Planner;
@@ -47,75 +51,213 @@ pub(super) fn parse(definition: &str) -> Result<TableSettings, ApiError> {
     Ok(CreateTableRequest::parse(definition.as_bytes())?.settings)
 }
 
+/// Returns the attribute by which the table's items expire. `None` while TTL is off.
+pub(super) fn ttl_attribute(row: &TableRow) -> Option<String> {
+    row.ttl.as_ref().filter(|ttl| ttl.enabled).map(|ttl| ttl.attribute.clone())
+}
+
+/// Describes each shared setting in which two replicas differ, with its value in both Regions.
+pub(super) fn differences(own: &ReplicaState, other: &ReplicaState) -> Vec<String> {
+    let (here, there) = (shared_values(own), shared_values(other));
+    let names = BTreeSet::from_iter(here.keys().chain(there.keys()));
+    let differing = names.into_iter().filter(|name| here.get(*name) != there.get(*name));
+    let describe = |name| {
+        let [here, there] =
+            [&here, &there].map(|values| values.get(name).map_or("absent", String::as_str));
+        format!("{name} is {here} in {} and {there} in {}", own.region, other.region)
+    };
+    differing.map(describe).collect()
+}
+
+/// Returns the shared settings of a replica, each with a name and a value for people.
+fn shared_values(state: &ReplicaState) -> BTreeMap<String, String> {
+    let writes = |units: Option<ProvisionedThroughput>, limits: Option<OnDemandThroughput>| match (
+        units,
+        limits.and_then(|limits| limits.max_write_request_units),
+    ) {
+        (Some(units), _) => format!("provisioned with {} write units", units.write_capacity_units),
+        (None, Some(limit)) => format!("on-demand with at most {limit} write units"),
+        (None, None) => "on-demand".to_owned(),
+    };
+    let ttl = state
+        .ttl_attribute
+        .as_ref()
+        .map_or_else(|| "off".to_owned(), |name| format!("on `{name}`"));
+    let mut values = BTreeMap::from([("TTL".to_owned(), ttl)]);
+    let Ok(settings) = parse(&state.definition) else { return values };
+    values.insert(
+        "capacity".to_owned(),
+        writes(settings.provisioned_throughput, settings.on_demand_throughput),
+    );
+    for index in &settings.global_secondary_indexes {
+        let [partition, sort] = [&index.key_schema.partition_keys, &index.key_schema.sort_keys]
+            .map(|keys| {
+                Vec::from_iter(keys.iter().map(|key| format!("{}:{:?}", key.name, key.scalar_type)))
+                    .join(", ")
+            });
+        let capacity = writes(index.provisioned_throughput, index.on_demand_throughput);
+        let projection = index.projection.described();
+        let value = format!(
+            "(partition key [{partition}], sort key [{sort}], projection {projection:?}, {capacity})"
+        );
+        values.insert(format!("index {}", index.index_name), value);
+    }
+    values
+}
+
 /// Whether [`follow_settings`] has something to do now.
 pub(super) fn is_behind(row: &TableRow, other: &ReplicaState) -> bool {
     row.global().is_some_and(|global| {
-        newer_settings(row, global, other).next().is_some()
+        !newer_settings(row, global, other).is_empty()
             || global.applied_overrides != global.member(&global.region).overrides
+            || global.extras.applied_index_overrides != wanted_index_overrides(global)
     })
 }
 
-/// Returns the settings whose last change in `other` beats the one here. Indexes come last, and only while the table is at rest.
-fn newer_settings<'a>(
+/// Returns the settings in which this replica must follow `other`, each with its next stamp. Indexes count only while the table is at
+/// rest.
+///
+/// A setting without a stamp follows even if `other` never had it. So a rejoining replica drops its own indexes and TTL.
+fn newer_settings(
     row: &TableRow,
     global: &GlobalRow,
-    other: &'a ReplicaState,
-) -> impl Iterator<Item = (&'a String, &'a StampRow)> {
-    let indexes = other
-        .stamps
-        .iter()
-        .filter(|(name, _)| name.starts_with(INDEX_SETTING_PREFIX) && row.is_at_rest());
-    let own = [BILLING_SETTING, TTL_SETTING]
+    other: &ReplicaState,
+) -> Vec<(String, StampRow)> {
+    let unstamped = row
+        .shared_setting_names()
         .into_iter()
-        .filter_map(|name| other.stamps.get_key_value(name));
-    own.chain(indexes).filter(|(name, stamp)| Some(*stamp) > global.stamps.get(*name))
+        .filter(|name| !name.starts_with(INDEX_CAPACITY_PREFIX));
+    let unstamped = unstamped
+        .filter(|name| !global.stamps.contains_key(name) && !other.stamps.contains_key(name));
+    let unstamped =
+        unstamped.map(|name| (name, StampRow { millis: 0, region: other.region.clone() }));
+    let newer = other.stamps.iter().filter(|(name, stamp)| Some(*stamp) > global.stamps.get(*name));
+    let is_due = |(name, _): &(String, StampRow)| match name.strip_prefix(INDEX_CAPACITY_PREFIX) {
+        // Otherwise the two may mean different indexes of one name.
+        Some(index) => {
+            let existence = format!("{INDEX_SETTING_PREFIX}{index}");
+            row.is_at_rest() && global.stamps.get(&existence) == other.stamps.get(&existence)
+        }
+        None if name.starts_with(INDEX_SETTING_PREFIX) => row.is_at_rest(),
+        None => name == BILLING_SETTING || name == TTL_SETTING,
+    };
+    newer
+        .map(|(name, stamp)| (name.clone(), stamp.clone()))
+        .chain(unstamped)
+        .filter(is_due)
+        .collect()
 }
 
 /// Returns the table's row after one step towards the settings of `other`. A step changes one setting or index.
+///
+/// A setting that does not fit holds up no other. It is the error only when nothing else is left.
 pub(super) fn follow_settings(
     planner: Planner<'_>,
     table: &Table,
-    mut global: GlobalRow,
+    global: &GlobalRow,
     other: &ReplicaState,
     counters: &mut CountersRow,
 ) -> Result<TableRow, ApiError> {
-    let (mut row, mut settings, theirs) =
-        (table.row.clone(), chosen_settings(table), parse(&other.definition)?);
+    let theirs = parse(&other.definition)?;
+    let mut newer = newer_settings(&table.row, global, other);
     // A new index may fit only after another is gone.
-    let stays = |name: &str| {
-        theirs
-            .global_secondary_indexes
-            .iter()
-            .any(|index| name.strip_prefix(INDEX_SETTING_PREFIX) == Some(&index.index_name))
-    };
-    let next = newer_settings(&row, &global, other).min_by_key(|(name, _)| stays(name));
-    if let Some((name, stamp)) = next {
-        let mut is_done = true;
-        match name.strip_prefix(INDEX_SETTING_PREFIX) {
-            Some(index) => is_done = follow_index(&mut settings, &theirs, index),
-            None if name == TTL_SETTING => row.ttl = ttl_of(planner, other),
-            None => {
-                settings.billing_mode = theirs.billing_mode;
-                settings.provisioned_throughput = with_write_units(
-                    settings.provisioned_throughput,
-                    theirs.provisioned_throughput,
-                );
-                settings.on_demand_throughput =
-                    with_write_limit(settings.on_demand_throughput, theirs.on_demand_throughput);
+    newer.sort_by_key(|(name, _)| {
+        name.strip_prefix(INDEX_SETTING_PREFIX).map(|index| index_named(&theirs, index).is_some())
+    });
+    let step = |setting: Option<&(String, StampRow)>| {
+        let (mut row, mut settings, mut global) =
+            (table.row.clone(), chosen_settings(table), global.clone());
+        match setting {
+            Some((name, stamp)) if name == TTL_SETTING => {
+                row.ttl = ttl_of(planner, other);
+                global.stamps.insert(name.clone(), stamp.clone());
             }
+            Some((name, stamp)) => {
+                follow_setting(&mut settings, &mut global.stamps, (name, stamp), &theirs, other)
+            }
+            None => {}
         }
-        if is_done {
-            global.stamps.insert(name.clone(), stamp.clone());
-        }
-    }
-    apply_overrides(&mut global, &mut settings);
-    fit_billing_mode(&mut settings, &theirs);
-    define_attributes(&mut settings);
-    // The indexes of two Regions may be too many together, or give one attribute two types.
-    parse(&to_request(TableSettings { warm_throughput: None, ..settings.clone() }))?;
-    row.extras.global = Some(Box::new(global));
+        apply_overrides(&mut global, &mut settings);
+        fit_billing_mode(&mut settings, &theirs);
+        define_attributes(&mut settings);
+        // The indexes of two Regions may be too many together, or give one attribute two types.
+        parse(&to_request(TableSettings { warm_throughput: None, ..settings.clone() })).map_err(
+            |error| {
+                let name = setting.map_or("an override", |(name, _)| name);
+                ApiError::validation(format!("{name}: {}", error.message.unwrap_or_default()))
+            },
+        )?;
+        row.extras.global = Some(Box::new(global));
+        Ok::<_, ApiError>((row, settings))
+    };
+    let first = || step(newer.first());
+    let (mut row, settings) =
+        newer.iter().find_map(|setting| step(Some(setting)).ok()).map_or_else(first, Ok)?;
     planner.take_all(&mut row, &settings, counters);
     Ok(row)
+}
+
+/// Takes one setting other than TTL from `theirs`, the settings of `other`, and stamps it once it is complete.
+fn follow_setting(
+    settings: &mut TableSettings,
+    stamps: &mut BTreeMap<String, StampRow>,
+    (name, stamp): (&str, &StampRow),
+    theirs: &TableSettings,
+    other: &ReplicaState,
+) {
+    if let Some(index) = name.strip_prefix(INDEX_SETTING_PREFIX) {
+        let capacity = format!("{INDEX_CAPACITY_PREFIX}{index}");
+        let wanted = index_named(theirs, index);
+        let is_same = |held: &GlobalSecondaryIndex| {
+            wanted.is_some_and(|wanted| {
+                held.key_schema == wanted.key_schema
+                    && held.projection.described() == wanted.projection.described()
+            })
+        };
+        match index_named(settings, index).map(is_same) {
+            // Release 0.3 has one stamp for both settings of an index.
+            Some(true) if Some(stamp) > stamps.get(&capacity) => {
+                follow_capacity(settings, theirs, index)
+            }
+            Some(true) => {}
+            Some(false) => {
+                settings.global_secondary_indexes.retain(|held| held.index_name != index);
+                if wanted.is_some() {
+                    // The next step adds the other index of this name.
+                    return;
+                }
+            }
+            None => {
+                settings.global_secondary_indexes.extend(wanted.cloned());
+                stamps.remove(&capacity);
+                stamps.extend(other.stamps.get(&capacity).map(|stamp| (capacity, stamp.clone())));
+            }
+        }
+    } else if let Some(index) = name.strip_prefix(INDEX_CAPACITY_PREFIX) {
+        follow_capacity(settings, theirs, index);
+    } else {
+        settings.billing_mode = theirs.billing_mode;
+        settings.provisioned_throughput =
+            with_write_units(settings.provisioned_throughput, theirs.provisioned_throughput);
+        settings.on_demand_throughput =
+            with_write_limit(settings.on_demand_throughput, theirs.on_demand_throughput);
+    }
+    stamps.insert(name.to_owned(), stamp.clone());
+}
+
+fn index_named<'a>(settings: &'a TableSettings, name: &str) -> Option<&'a GlobalSecondaryIndex> {
+    settings.global_secondary_indexes.iter().find(|index| index.index_name == name)
+}
+
+/// Gives the index `name` the write capacity that it has in `theirs`, if both have it.
+fn follow_capacity(settings: &mut TableSettings, theirs: &TableSettings, name: &str) {
+    let held = settings.global_secondary_indexes.iter_mut().find(|index| index.index_name == name);
+    if let Some((held, wanted)) = held.zip(index_named(theirs, name)) {
+        held.provisioned_throughput =
+            with_write_units(held.provisioned_throughput, wanted.provisioned_throughput);
+        held.on_demand_throughput =
+            with_write_limit(held.on_demand_throughput, wanted.on_demand_throughput);
+    }
 }
 
 /// Returns the TTL setting of `other` as a row of this catalog, or `None` if TTL is off there.
@@ -130,23 +272,27 @@ pub(super) fn ttl_of(planner: Planner<'_>, other: &ReplicaState) -> Option<TtlRo
 /// Applies what `ReplicaUpdates` has changed for this Region since the last call.
 pub(super) fn apply_overrides(global: &mut GlobalRow, settings: &mut TableSettings) {
     let wanted = global.member(&global.region).overrides;
-    let OverridesRow { read_units, read_limit, infrequent_access } =
-        std::mem::replace(&mut global.applied_overrides, wanted);
-    if wanted.read_units != read_units
-        && let (Some(wanted), Some(units)) =
-            (wanted.read_units, &mut settings.provisioned_throughput)
-    {
-        units.read_capacity_units = wanted;
+    let applied = std::mem::replace(&mut global.applied_overrides, wanted);
+    override_reads(
+        wanted,
+        applied,
+        &mut settings.provisioned_throughput,
+        &mut settings.on_demand_throughput,
+    );
+    let of_indexes = wanted_index_overrides(global);
+    let applied_to_indexes =
+        std::mem::replace(&mut global.extras.applied_index_overrides, of_indexes.clone());
+    for index in &mut settings.global_secondary_indexes {
+        let [wanted, applied] = [&of_indexes, &applied_to_indexes]
+            .map(|all| all.get(&index.index_name).copied().unwrap_or_default());
+        override_reads(
+            wanted,
+            applied,
+            &mut index.provisioned_throughput,
+            &mut index.on_demand_throughput,
+        );
     }
-    if wanted.read_limit != read_limit && settings.billing_mode == BillingMode::PayPerRequest {
-        let reads = OnDemandThroughput {
-            max_read_request_units: wanted.read_limit,
-            max_write_request_units: None,
-        };
-        settings.on_demand_throughput =
-            with_write_limit(Some(reads), settings.on_demand_throughput);
-    }
-    if wanted.infrequent_access != infrequent_access {
+    if wanted.infrequent_access != applied.infrequent_access {
         settings.table_class = if wanted.infrequent_access == Some(true) {
             TableClass::StandardInfrequentAccess
         } else {
@@ -155,27 +301,36 @@ pub(super) fn apply_overrides(global: &mut GlobalRow, settings: &mut TableSettin
     }
 }
 
-/// Makes the index `name` match that of `theirs`. Returns false if it has only removed a different index of that name, so that
-/// another step must add the new one.
-fn follow_index(settings: &mut TableSettings, theirs: &TableSettings, name: &str) -> bool {
-    let indexes = &mut settings.global_secondary_indexes;
-    let wanted = theirs.global_secondary_indexes.iter().find(|index| index.index_name == name);
-    match (indexes.iter_mut().find(|index| index.index_name == name), wanted) {
-        (Some(held), Some(wanted))
-            if held.key_schema == wanted.key_schema && held.projection == wanted.projection =>
-        {
-            held.provisioned_throughput =
-                with_write_units(held.provisioned_throughput, wanted.provisioned_throughput);
-            held.on_demand_throughput =
-                with_write_limit(held.on_demand_throughput, wanted.on_demand_throughput);
+/// Returns the overrides for the indexes of this Region, by their names.
+fn wanted_index_overrides(global: &GlobalRow) -> BTreeMap<String, OverridesRow> {
+    global
+        .extras
+        .index_overrides
+        .get(&global.region)
+        .map(|row| row.by_index.clone())
+        .unwrap_or_default()
+}
+
+/// Sets the read capacity of a table or an index where `wanted` differs from what was `applied` before.
+fn override_reads(
+    wanted: OverridesRow,
+    applied: OverridesRow,
+    units: &mut Option<ProvisionedThroughput>,
+    limits: &mut Option<OnDemandThroughput>,
+) {
+    match units {
+        Some(units) if wanted.read_units != applied.read_units => {
+            units.read_capacity_units = wanted.read_units.unwrap_or(units.read_capacity_units);
         }
-        (Some(_), _) => {
-            indexes.retain(|index| index.index_name != name);
-            return wanted.is_none();
+        None if wanted.read_limit != applied.read_limit => {
+            let reads = OnDemandThroughput {
+                max_read_request_units: wanted.read_limit,
+                max_write_request_units: None,
+            };
+            *limits = with_write_limit(Some(reads), *limits);
         }
-        (None, _) => indexes.extend(wanted.cloned()),
+        _ => {}
     }
-    true
 }
 
 /// Makes the capacity of the table and its indexes fit the billing mode. The mode and an index may have been changed in different

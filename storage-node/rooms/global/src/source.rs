@@ -5,26 +5,35 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_catalog::Table;
 use stator_catalog::backup_keys::plain_backups_of;
-use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow};
+use stator_catalog::message::global::GlobalAsk;
+use stator_catalog::rows::global::{GlobalRow, Span};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_table::replicated::VersionedItem;
 use stator_table::version::RegionId;
+use tokio::time::Instant;
 
 use super::plan::Order;
 use super::protocol::{Answer, Ask, ReplicaState, Reply, Request};
+use super::upkeep::millis;
 use super::{GlobalTables, scan, settings, soon};
-use crate::adopt::{current_with, has_admitted};
-use crate::upkeep::synced_until_millis;
+use crate::adopt::has_admitted;
+use crate::state::{receipt_for, sends_items_to, state_of};
 
 impl GlobalTables {
     /// Returns the encoded answer to a request from the Region `caller`, which the transport must have authenticated.
     #[boxed]
     pub async fn answer_region(&self, caller: &str, request: &[u8]) -> Bytes {
-        let mut clock_millis = self.cluster.now_millis();
+        let mut answer = Answer {
+            clock_millis: self.cluster.now_millis(),
+            waited_millis: 0,
+            receipt: None,
+            reply: Reply::NotAdmitted,
+            items: Vec::new(),
+        };
         let replied = match serde_json::from_slice(request) {
             Ok(request) => {
-                let reply = Box::pin(self.reply(caller, request, &mut clock_millis));
+                let reply = Box::pin(self.reply(caller, request, &mut answer));
                 let replied = self.cluster.tasks.token().run_until_cancelled(reply).await;
                 replied.unwrap_or_else(|| Err(ApiError::unavailable("the node is shutting down")))
             }
@@ -34,16 +43,17 @@ impl GlobalTables {
         };
         let (reply, items) =
             replied.unwrap_or_else(|error| (Reply::Failed(error.to_string()), Vec::new()));
-        Answer { clock_millis, reply, items }.encode()
+        Answer { reply, items, ..answer }.encode()
     }
 
-    /// Serves a request, and returns the reply with its items. After a long poll it renews `clock_millis`, the answer's time.
+    /// Serves a request, and returns the reply with its items. Writes the times of a long poll, and a receipt, into `answer`.
     async fn reply(
         &self,
         caller: &str,
         request: Request,
-        clock_millis: &mut u64,
+        answer: &mut Answer,
     ) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
+        let arrived = Instant::now();
         if let Ask::Create(state) = request.ask {
             let state = Box::new(ReplicaState { region: caller.to_owned(), ..*state });
             self.order(&Order::CreateReplica { state }).await?;
@@ -53,11 +63,35 @@ impl GlobalTables {
             && let Ok(table) = self.permitted(caller, &request).await?
         {
             self.await_changes(&table, cursors).await;
-            *clock_millis = self.cluster.now_millis();
+            answer.clock_millis = self.cluster.now_millis();
+            answer.waited_millis = millis(arrived.elapsed());
         }
         self.cluster.barrier(soon()).await?;
-        if matches!(request.ask, Ask::AutoScaling(_) | Ask::ScalingUpdate(_)) {
-            return Ok((Box::pin(self.reply_on_scaling(caller, &request)).await?, Vec::new()));
+        let alone = |reply| Ok((reply, Vec::new()));
+        match &request.ask {
+            Ask::AutoScaling(_) | Ask::ScalingUpdate(_) => {
+                return alone(Box::pin(self.reply_on_scaling(caller, &request)).await?);
+            }
+            Ask::Authority => return alone(self.reply_with_authority()),
+            Ask::RefreshTrust => return alone(Box::pin(self.refresh_trust(caller)).await?),
+            Ask::Preview { span, digest } => {
+                return match self.shared_with(caller, &request.table) {
+                    Ok(table)
+                        if table.row.global().is_some_and(|global| global.life().sends_items()) =>
+                    {
+                        self.page_unless_equal(&table, span, *digest).await
+                    }
+                    Ok(_) => alone(Reply::NotAdmitted),
+                    Err(reply) => alone(reply),
+                };
+            }
+            Ask::State | Ask::Changes { wants_receipt: true, .. } => {
+                let table = self.shared_with(caller, &request.table).ok();
+                answer.receipt = table.and_then(|table| {
+                    receipt_for(table.row.global()?, caller, request.incarnation)
+                });
+            }
+            Ask::Create(_) | Ask::Heads | Ask::Changes { .. } | Ask::Compare { .. } => {}
         }
         let table = match self.permitted(caller, &request).await? {
             Ok(table) => table,
@@ -72,18 +106,26 @@ impl GlobalTables {
             _ if !table.row.stream_and_indexes_are_settled() => {
                 Ok((Reply::NotAdmitted, Vec::new()))
             }
-            Ask::Heads => Ok((Reply::Heads(self.heads(&table).await?), Vec::new())),
-            Ask::Compare { span, digest } => {
-                let page = self.scan(&table, &span).await?;
-                if page.next == span.before && scan::digest(&page.items) == digest {
-                    return Ok((Reply::Equal, Vec::new()));
-                }
-                Ok((Reply::Items { next: page.next }, page.items))
+            Ask::Heads => {
+                Ok((Reply::Heads(self.heads(&table, GlobalAsk::Heads).await?), Vec::new()))
             }
-            Ask::State | Ask::Create(_) | Ask::AutoScaling(_) | Ask::ScalingUpdate(_) => {
-                Err(ApiError::validation("the caller has this state already"))
-            }
+            Ask::Compare { span, digest } => self.page_unless_equal(&table, &span, digest).await,
+            _ => Err(ApiError::validation("the caller has this state already")),
         }
+    }
+
+    /// Returns the first page of `span`, or [`Reply::Equal`] if it covers the span and has the caller's `digest`.
+    async fn page_unless_equal(
+        &self,
+        table: &Table,
+        span: &Span,
+        digest: u64,
+    ) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
+        let page = self.scan(table, span).await?;
+        if page.next == span.before && scan::digest(&page.items) == digest {
+            return Ok((Reply::Equal, Vec::new()));
+        }
+        Ok((Reply::Items { next: page.next }, page.items))
     }
 
     /// Answers a request about auto scaling. These requests read no items, so the caller need not know the newest state.
@@ -92,7 +134,8 @@ impl GlobalTables {
             Ok(table) => table,
             Err(reply) => return Ok(reply),
         };
-        let is_admitted = table.row.global().is_some_and(|row| admits(row, caller, request));
+        let is_admitted =
+            table.row.global().is_some_and(|row| sends_items_to(row, caller, request.incarnation));
         match request.ask {
             Ask::AutoScaling(step) if is_admitted => self.scale_for(caller, &table, step).await,
             Ask::ScalingUpdate(ticket) if is_admitted => self.redeem(ticket).await,
@@ -103,7 +146,11 @@ impl GlobalTables {
     /// Returns the table `name` if it lists `caller` as a replica, and otherwise the reply that refuses. This is the only way from
     /// a request to a table.
     fn shared_with(&self, caller: &str, name: &str) -> Result<Arc<Table>, Reply> {
-        let table = self.cluster.catalog.table(name).filter(|table| table.is_active());
+        let table = self.cluster.catalog.table(name);
+        if table.as_ref().is_some_and(|table| table.row.extras.loading.is_some()) {
+            return Err(Reply::NotAdmitted);
+        }
+        let table = table.filter(|table| table.is_active());
         let table = table.ok_or(Reply::NoTable { cluster_id: self.cluster_id() })?;
         let is_shared = table.row.global().is_some_and(|global| {
             global.cluster_id == self.cluster_id() && global.has_replica(caller)
@@ -127,7 +174,11 @@ impl GlobalTables {
         if state.digest != request.state_digest {
             return Ok(Err(Reply::State(Box::new(state))));
         }
-        Ok(if admits(global, caller, request) { Ok(table) } else { Err(Reply::NotAdmitted) })
+        Ok(if sends_items_to(global, caller, request.incarnation) {
+            Ok(table)
+        } else {
+            Err(Reply::NotAdmitted)
+        })
     }
 
     /// Returns the state of this replica for the Region `reader`, whose replica has `incarnation`.
@@ -138,47 +189,18 @@ impl GlobalTables {
         reader: &str,
         incarnation: u64,
     ) -> Result<ReplicaState, ApiError> {
-        let (link, catalog) = (global.link(reader), self.cluster.catalog.current());
+        let catalog = self.cluster.catalog.current();
         let key = catalog.keys.get(&table.storage_id());
         let state = ReplicaState {
-            digest: 0,
-            region: global.region.clone(),
-            cluster_id: global.cluster_id,
-            phase: global.phase,
-            members: global.members.clone(),
             has_items: global.has_items
                 || (!has_admitted(global, reader, incarnation) && self.has_items(table).await?),
-            merges: global.merges,
-            is_commanded: global.is_commanded,
             definition: settings::definition(table),
-            ttl_attribute: table
-                .row
-                .ttl
-                .as_ref()
-                .filter(|ttl| ttl.enabled)
-                .map(|ttl| ttl.attribute.clone()),
-            stamps: global.stamps.clone(),
-            horizon_millis: global.horizon_millis,
-            synced_millis: synced_until_millis(global).unwrap_or_default(),
-            current_millis: current_with(global, reader, incarnation),
-            filled_from: if link.progress.synced_millis > 0 {
-                link.progress.incarnation
-            } else {
-                0
-            },
-            comparison: link.comparison,
-            problem: link.problem.clone(),
-            created_by: global.created_by.clone(),
+            ttl_attribute: settings::ttl_attribute(&table.row),
             is_protected: table.row.deletion_protection,
-            wants_deletion: matches!(link.duty, Some(DutyRow::Delete { .. })),
             is_encrypted: key.is_some() && plain_backups_of(&catalog, &table.row).is_none(),
             has_customer_key: key.is_some_and(|key| key.wrapped.customer_arn().is_some()),
+            ..state_of(global, reader, incarnation)
         };
         Ok(state.with_digest())
     }
-}
-
-/// Whether this replica is replicating, and has admitted the caller's incarnation.
-fn admits(global: &GlobalRow, caller: &str, request: &Request) -> bool {
-    global.phase == PhaseRow::Replicating && has_admitted(global, caller, request.incarnation)
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::Table;
+use stator_catalog::life::Life;
 use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow};
 use stator_table::keys::StorageId;
 use tokio::time::{sleep, timeout};
@@ -23,6 +24,10 @@ const COLLECT_CHECK_EVERY: Duration = Duration::from_secs(5);
 enum Task {
     /// Removes the tombstones from before the horizon.
     CollectTombstones,
+    /// Drains the replica, and then deletes or detaches it.
+    Leave,
+    /// Watches whether an outdated replica has another Region left.
+    ReleaseOrphan,
     /// Fetches from `region`. A link restarts for a drain, so that "caught up" means after the request to delete the replica.
     Link { region: String, incarnation: u64, is_draining: bool },
 }
@@ -81,7 +86,13 @@ impl GlobalTables {
                 Some(DutyRow::Drain { .. } | DutyRow::Delete { .. })
             ),
         });
-        links.chain([Task::CollectTombstones]).collect()
+        let of_life = match global.life() {
+            Life::Leaving(_) => Some(Task::Leave),
+            Life::Outdated => Some(Task::ReleaseOrphan),
+            _ => None,
+        };
+        let of_life = of_life.filter(|_| global.cluster_id == self.cluster_id());
+        links.chain(of_life).chain([Task::CollectTombstones]).collect()
     }
 
     /// Spawns `task`, and returns a guard that cancels it when dropped.
@@ -94,6 +105,13 @@ impl GlobalTables {
                 Task::CollectTombstones => {
                     token.run_until_cancelled(room.keep_collecting(&table)).await;
                 }
+                Task::Leave => {
+                    token.run_until_cancelled(room.leave(&table)).await;
+                    room.departures.lock().remove(&table.storage_id());
+                }
+                Task::ReleaseOrphan => {
+                    token.run_until_cancelled(room.release_orphan(&table)).await;
+                }
                 Task::Link { region, .. } => {
                     token.run_until_cancelled(Link::new(room, table, region).run()).await;
                 }
@@ -102,20 +120,17 @@ impl GlobalTables {
         guard
     }
 
-    /// Keeps a health entry for each other member of `tables`, and drops the rest. Removed Regions have one too: they count as
-    /// silent.
+    /// Keeps a health entry for each other Region of `tables`, and drops the rest.
     fn track_health(&self, tables: &[Arc<Table>]) {
         let mut health = self.health.lock();
         let mut earlier = std::mem::take(&mut *health);
         for (table, global) in tables.iter().filter_map(|table| Some((table, table.row.global()?)))
         {
-            for region in global.members.keys().filter(|region| **region != global.region) {
-                let (key, epoch) = (
-                    (table.storage_id(), region.clone()),
-                    (global.incarnation(), global.has_replica(region)),
-                );
-                let held = earlier.remove(&key).filter(|held| held.epoch == epoch);
-                health.insert(key, held.unwrap_or_else(|| LinkHealth::new(epoch)));
+            for (region, _) in global.replicas() {
+                let (key, incarnation) =
+                    ((table.storage_id(), region.clone()), global.incarnation());
+                let held = earlier.remove(&key).filter(|held| held.incarnation == incarnation);
+                health.insert(key, held.unwrap_or_else(|| LinkHealth::new(incarnation)));
             }
         }
     }
@@ -135,7 +150,7 @@ impl GlobalTables {
         let (now_millis, is_time_sure) =
             (self.cluster.now_millis(), self.cluster.may_delete_by_time());
         let edited = self.edit(table, |global| {
-            tend_links(global, &links, now_millis, self.timing);
+            tend_links(global, &links, now_millis);
             if is_time_sure {
                 advance_horizon(global, now_millis, self.timing);
             }

@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use stator_catalog::rows::global::{DutyRow, GlobalRow, LinkRow, PhaseRow};
+use stator_catalog::life::Life;
+use stator_catalog::rows::global::{GlobalRow, LinkRow, PhaseRow};
 use stator_core::options::GlobalTiming;
 use stator_group::faults;
 use stator_group::faults::Fault;
 
-use crate::adopt::remove_member;
-
-/// What a link has done for all of [`GlobalTiming::silence`].
+/// What a link has done for some time.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Steady {
-    /// The link has applied changes without a failure.
+    /// The link has applied changes without a failure for all of [`GlobalTiming::silence`].
     Delivering,
-    /// The link has received no page. `problem` is its last failure, if any.
+    /// Every attempt has failed for a sixth of that time, and not because the link waits for the other Region.
+    Failing { problem: String },
+    /// The link has received no page for all of that time. `problem` is its last failure, if any.
     Silent { problem: Option<String> },
 }
 
@@ -43,14 +44,19 @@ fn least_of_links(global: &GlobalRow, time: impl Fn(&LinkRow) -> u64) -> Option<
 /// Advances the horizon, before which tombstones may be removed.
 ///
 /// A tombstone may go once every member has the changes of every other from well after its time. The horizon stands still while
-/// this replica is outdated, rejoining or not yet admitted, and while a removed or detached replica may still return.
+/// this replica is not active or behind, or not yet admitted, and while a removed or detached replica may still return.
 pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: GlobalTiming) {
     let may_return = |since_millis: u64| {
         now_millis < since_millis.saturating_add(millis(timing.removed_retention))
     };
     let is_held = match global.phase {
-        PhaseRow::Replicating => global.current_millis == 0 && global.replicas().next().is_some(),
-        PhaseRow::Outdated | PhaseRow::Rejoining => true,
+        PhaseRow::Replicating => {
+            global.life() == Life::Copying
+                || global.current_millis == 0 && global.replicas().next().is_some()
+        }
+        PhaseRow::Outdated | PhaseRow::Rejoining | PhaseRow::Draining(_) | PhaseRow::Drained(_) => {
+            true
+        }
         PhaseRow::Detached { since_millis } => may_return(since_millis),
     };
     if is_held {
@@ -75,49 +81,55 @@ pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: G
     if global.current_millis > 0 {
         global.current_millis = global.current_millis.max(everywhere);
     }
+    // A Region that has yet to return may have writes that all others have lost.
+    if global.replicas().any(|(_, member)| member.incarnation == 0) {
+        return;
+    }
     for member in global
         .members
         .values_mut()
         .filter(|member| !member.is_removed && (1..=everywhere).contains(&member.incarnation))
     {
-        member.delivered_millis = horizon;
+        member.delivered_millis = member.delivered_millis.max(horizon);
     }
 }
 
-/// Handles the links that are silent: records their problems, and removes a member whose deletion is overdue.
+/// Records the problems of links that fail or are silent.
 ///
-/// A silent Region may have sent changes to this one alone. So the others are asked to compare their items with this one's.
+/// A silent or removed Region may have sent changes to this one alone. So the others are asked to compare their items with this one's.
 pub(super) fn tend_links(
     global: &mut GlobalRow,
     links: &BTreeMap<String, Steady>,
     now_millis: u64,
-    timing: GlobalTiming,
 ) {
     for (region, steady) in links {
-        let Steady::Silent { problem } = steady else { continue };
+        let problem = match steady {
+            Steady::Delivering => continue,
+            Steady::Failing { problem } => Some(problem),
+            Steady::Silent { problem } => problem.as_ref(),
+        };
         let link = global.link_mut(region);
-        link.problem = link.problem.take().or_else(|| problem.clone());
-        if link.progress.incarnation == 0 || faults::has(Fault::NothingRelayed) {
-            continue;
-        }
-        for (other, _) in links.iter().filter(|(_, steady)| **steady == Steady::Delivering) {
-            if global.link_mut(region).relayed_to.insert(other.clone()) {
+        link.problem = link.problem.take().or_else(|| problem.cloned());
+    }
+    let delivering = links.iter().filter(|(_, steady)| **steady == Steady::Delivering);
+    let delivering = Vec::from_iter(delivering.map(|(region, _)| region.clone()));
+    let replicas = Vec::from_iter(global.replicas().map(|(region, _)| region.clone()));
+    let admitted = global
+        .links
+        .iter()
+        .filter(|(_, link)| link.progress.incarnation > 0 && !faults::has(Fault::NothingRelayed));
+    for region in Vec::from_iter(admitted.map(|(region, _)| region.clone())) {
+        let others = match links.get(&region) {
+            _ if global.member(&region).is_removed => &replicas,
+            Some(Steady::Silent { .. }) => &delivering,
+            _ => continue,
+        };
+        for other in others {
+            if global.link_mut(&region).relayed_to.insert(other.clone()) {
                 ask_for_comparison(global.link_mut(other), now_millis);
             }
         }
     }
-    let is_overdue = |(region, link): &(&String, &LinkRow)| match link.duty {
-        Some(DutyRow::Drain { .. }) => {
-            matches!(links.get(*region), Some(Steady::Silent { .. }))
-        }
-        Some(DutyRow::Delete { since_millis }) => {
-            now_millis.saturating_sub(since_millis) > millis(timing.silence)
-        }
-        _ => false,
-    };
-    let overdue: Vec<String> =
-        global.links.iter().filter(is_overdue).map(|(region, _)| region.clone()).collect();
-    overdue.iter().for_each(|region| remove_member(global, region, now_millis));
 }
 
 /// Makes the link's Region compare all its items with this one's. It learns of the request from this replica's next state.

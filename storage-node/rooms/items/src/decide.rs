@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use stator_catalog::life::Need;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::Attempt;
 use stator_group::leader::{Entry, Unconfirmed};
@@ -157,6 +158,10 @@ pub fn decide<'a>(
         return refuse(Why::Locked, ApiError::transaction_conflict());
     }
     let led = leader.partition()?;
+    if led.table.check_serves(asker.need(operation)).is_err() {
+        // The router has checked that too, so one of the two catalogs is stale.
+        return Err(Refusal::StaleRoute);
+    }
     if asker.pays()
         && let Err(error) = leader.capacity(&led)
     {
@@ -257,6 +262,14 @@ impl Asker<'_> {
     /// The write draws on the capacity of the table and its indexes.
     fn pays(self) -> bool {
         !matches!(self, Asker::Expiry { .. })
+    }
+
+    /// Returns what the write needs of a global table's replica.
+    fn need(self, operation: &WriteOperation) -> Need {
+        match self {
+            Asker::Expiry { .. } => Need::DependentWrite,
+            Asker::Client | Asker::Transaction { .. } => Need::of_write(operation),
+        }
     }
 
     fn is_transaction(self) -> bool {

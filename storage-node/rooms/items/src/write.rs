@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::Table;
+use stator_catalog::life::Need;
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
 use stator_catalog::rows::PartitionRow;
 use stator_core::Cluster;
@@ -94,7 +95,11 @@ impl Items {
     ) -> Result<WriteOutcome, ApiError> {
         let request_id = self.cluster.request_id();
         let mut table = Arc::clone(&write.table);
+        let need = Need::of_write(&write.operation);
         loop {
+            if table.check_serves(need).is_err() {
+                table = self.cluster.reconsider(&table, need, deadline).await?;
+            }
             let partition = table.partition_for(&write.key)?.clone();
             let routed = RoutedWrite {
                 items: self,

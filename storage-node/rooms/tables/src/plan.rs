@@ -1,5 +1,6 @@
 //! Planning CreateTable, UpdateTable and DeleteTable. Pure.
 
+use stator_catalog::rows::global::{Departure, PhaseRow};
 use stator_catalog::rows::{
     BackupRow, BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, PartitionRow, Row as _,
     SettingsRow, TableExtras, TableId, TableRow, TableStatusRow, backup_key, table_key,
@@ -9,6 +10,7 @@ use stator_catalog::table::even_ranges;
 use stator_catalog::unavailable::BackupsUnavailable;
 use stator_catalog::{CatalogState, Table};
 use stator_core::change::{Change, change_of};
+use stator_formats::FormatLevel;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::limits::TABLES_PER_ACCOUNT_MAX;
 use stator_model::operations::{
@@ -200,6 +202,7 @@ impl Planner<'_> {
         if !request.check_replicas(&cluster.region, |_| false)?.is_empty() {
             return Err(ApiError::not_supported("ReplicaUpdates"));
         }
+        replicas::check_not_leaving(&table.row)?;
         check_one_online(&table.row, &request)?;
         // Changes that leave the table active are possible while another change is under way.
         if table.row.status != TableStatusRow::Updating || takes_the_table(&request) {
@@ -239,6 +242,8 @@ impl Planner<'_> {
     }
 
     /// Plans DeleteTable from the request's JSON `body`. `last_backup` returns the backup to take before the data goes, if any.
+    ///
+    /// A replica of a global table only begins to drain. The room `global` repeats the request when that is done.
     pub fn delete(
         self,
         body: &[u8],
@@ -248,23 +253,23 @@ impl Planner<'_> {
     ) -> Result<Change, ApiError> {
         let request = DeleteTableRequest::parse(body)?;
         let table = find(state, &request.table_name)?;
-        check_no_index_in_the_making(&table.row)?;
-        check_not_changing(&table.row)?;
-        replicas::check_not_seeding(&table.row, self.now_millis)?;
-        if table.row.deletion_protection {
-            return Err(ApiError::validation(
-                "Resource cannot be deleted as it is currently protected against deletion. Disable \
-                 deletion protection first.",
-            ));
+        let mut draining = None;
+        // A replica that has drained has passed the checks before.
+        let phase = table.row.global().map(|global| global.phase);
+        if !table.is_active() || phase != Some(PhaseRow::Drained(Departure::Deletion)) {
+            self.check_deletable(&table.row)?;
+            draining = replicas::draining(&table.row, self.cluster_id, state.version + 1)
+                .filter(|_| state.formats.level >= FormatLevel::REPLICA_LIFE);
         }
-        let row = TableRow { status: TableStatusRow::Deleting, ..table.row.clone() };
+        let row = draining
+            .unwrap_or_else(|| TableRow { status: TableStatusRow::Deleting, ..table.row.clone() });
         let table = Table::new(row, cluster);
         let answer = DeleteTableResponse {
             table_description: table_description(&table, self.now_millis, self.sizes).for_delete(),
         }
         .to_json();
         // Its partitions stay until the backup is complete.
-        let Some(backup) = last_backup(&table) else {
+        let Some(backup) = (!table.is_active()).then(|| last_backup(&table)).flatten() else {
             return Ok(change_of(&table.row, answer));
         };
         let writes = vec![
@@ -272,6 +277,20 @@ impl Planner<'_> {
             (backup_key(backup.id), Some(backup.encode())),
         ];
         Ok(Change::of_rows(writes, answer))
+    }
+
+    fn check_deletable(self, row: &TableRow) -> Result<(), ApiError> {
+        check_no_index_in_the_making(row)?;
+        check_not_changing(row)?;
+        replicas::check_not_leaving(row)?;
+        replicas::check_not_seeding(row, self.now_millis)?;
+        if row.deletion_protection {
+            return Err(ApiError::validation(
+                "Resource cannot be deleted as it is currently protected against deletion. Disable \
+                 deletion protection first.",
+            ));
+        }
+        Ok(())
     }
 }
 

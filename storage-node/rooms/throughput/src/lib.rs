@@ -161,6 +161,20 @@ impl Throughput {
         }
     }
 
+    /// Counts another Region's write as consumed capacity. It takes no tokens, so that a backlog cannot throttle local writers.
+    pub fn count_replicated_write(
+        &self,
+        table: &Table,
+        table_units: f64,
+        index_units: &[IndexUnits],
+    ) {
+        let local: f64 = index_units.iter().filter(|arm| arm.is_local).map(|arm| arm.units).sum();
+        self.cluster.metrics.consumed(table, Usage::Write, table_units + local);
+        for arm in index_units.iter().filter(|arm| !arm.is_local) {
+            self.cluster.metrics.consumed_of_index(table, &arm.name, Usage::Write, arm.units);
+        }
+    }
+
     /// Counts a page of Query or Scan in the metrics.
     pub fn count_returned(&self, table: &str, operation: &'static str, items: u32, answer: &[u8]) {
         self.cluster.metrics.returned(table, operation, items, answer.len());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stator_catalog::Table;
+use stator_catalog::life::Need;
 use stator_catalog::message::transactions::{
     ActionMessage, RunMessage, TransactWritten, TransactionAnswer, TransactionRequest,
 };
@@ -46,6 +47,13 @@ impl Transactions {
         let mut coordinator = request.token.as_ref().and_then(|_| self.group_of_token(record));
         let mut unknown = false;
         loop {
+            // After an attempt with an unknown outcome, only the coordinator can refuse.
+            for (action, table) in request.actions.iter().zip(&mut tables).filter(|_| !unknown) {
+                let need = Need::of_write(&action.write.operation);
+                if table.check_serves(need).is_err() {
+                    *table = self.cluster.reconsider(table, need, deadline).await?;
+                }
+            }
             let actions = messages(&request.actions, &tables)?;
             // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
             if !unknown

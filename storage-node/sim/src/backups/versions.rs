@@ -180,8 +180,9 @@ async fn origins(nodes: &TestNodes, name: &str, keys: &[&str]) -> Vec<Option<Ver
 }
 
 /// Returns the ARN of the complete backup.
-async fn back_up(nodes: &TestNodes, name: &str) -> String {
-    let (cluster, deadline) = (&nodes.nodes[0].cluster, soon());
+pub(crate) async fn back_up(nodes: &TestNodes, name: &str) -> String {
+    let node = nodes.any_node().await;
+    let (cluster, deadline) = (&node.cluster, soon());
     let body = Bytes::from(json!({"TableName": name, "BackupName": "nightly"}).to_string());
     // There are no backups before the nodes know that they see the same store.
     let answer: Value = loop {
@@ -204,7 +205,7 @@ fn manifest_path(arn: &str) -> String {
     names::within(&names::backup(arn.rsplit('/').next().unwrap()), "backup.json")
 }
 
-async fn restore(nodes: &TestNodes, body: Value) {
+pub(crate) async fn restore(nodes: &TestNodes, body: Value) {
     let request = RestoreTableFromBackupRequest::parse(body.to_string().as_bytes()).unwrap();
-    nodes.nodes[0].backups.restore_from_backup(&request, soon()).await.unwrap();
+    nodes.any_node().await.backups.restore_from_backup(&request, soon()).await.unwrap();
 }

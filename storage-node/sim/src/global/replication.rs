@@ -10,7 +10,7 @@ use stator_model::value::AttributeValue;
 use stator_table::WriteAction;
 use tokio::time::sleep;
 
-use super::world::{NAMES, SECOND, TABLE, World, holds_soon};
+use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
 use crate::harness::{simulate, write};
 
 #[test]
@@ -71,7 +71,7 @@ fn an_expiry_loses_to_a_write_that_came_before_it_in_another_region() {
         for key in ["renewed", "expired"] {
             let mut put = write(&table, key, Some(&[("v", "old")]));
             let WriteAction::Put(item) = &mut put.operation.action else { unreachable!() };
-            item.insert("until".to_owned(), AttributeValue::N(1_699_999_999_i64.into()));
+            item.insert("until".to_owned(), AttributeValue::N(PAST_SECONDS.into()));
             node.items.write(&put, soon()).await.unwrap();
         }
         assert!(world.reach(&[1], &[("expired", "old"), ("renewed", "old")]).await);
@@ -199,6 +199,7 @@ fn a_peer_reads_no_table_that_does_not_list_it() {
                     echoes: true,
                     waits: false,
                     size_bytes_max: None,
+                    wants_receipt: false,
                 },
             )
             .await;

@@ -9,14 +9,14 @@ use tokio::time::sleep;
 use super::world::{SECOND, TABLE, World, holds_soon};
 use crate::harness::{simulate, write};
 
-fn holds_only_without(fault: Fault, history: impl AsyncFn() -> bool) {
+pub(super) fn holds_only_without(fault: Fault, history: impl AsyncFn() -> bool) {
     assert!(simulate(history()));
     faults::set(Some(fault));
     assert!(!simulate(history()), "{fault:?} is not caught");
     faults::set(None);
 }
 
-async fn await_collected(world: &World, at: usize) {
+pub(super) async fn await_collected(world: &World, at: usize) {
     let is_clean =
         async || world.rows(at).await.unwrap().iter().all(|row| row.attributes.is_some());
     assert!(holds_soon(is_clean).await, "the tombstones stay");

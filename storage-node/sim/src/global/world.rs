@@ -1,5 +1,7 @@
 //! Regions of three simulated nodes each, and the lines between them.
 
+mod clients;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +14,7 @@ use stator_admin_api::{GlobalTableStatus, LinkState, ReplicationChange};
 use stator_catalog::Table;
 use stator_catalog::message::ControlOperation;
 use stator_catalog::rows::global::Span;
-use stator_core::options::{GlobalTiming, Upkeep};
+use stator_core::options::{AfterClockJump, GlobalTiming, Upkeep};
 use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_global::protocol::Answer;
@@ -25,17 +27,22 @@ use stator_table::codec::decode_attributes;
 use stator_table::replicated::VersionedItem;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::harness::{Surroundings, TestNodes, write};
+use crate::harness::{self, Surroundings, TestNodes, write};
 
 pub(super) const TABLE: &str = "Things";
 pub(super) const NAMES: [&str; 3] = ["a-1", "b-1", "c-1"];
 pub(super) const SECOND: Duration = Duration::from_secs(1);
-const ONE_WAY: Duration = Duration::from_millis(25);
+/// The value of a TTL attribute that lies in the past of every simulation.
+pub(super) const PAST_SECONDS: i64 = 1_699_999_999;
 
-pub(super) struct World {
+pub(crate) struct World {
     regions: Mutex<Vec<Arc<TestNodes>>>,
     /// Caller and source.
     cuts: Mutex<BTreeSet<(usize, usize)>>,
+    /// The nodes, by Region, that reach no other Region.
+    pub(super) walled_in: Mutex<BTreeSet<(usize, NodeId)>>,
+    /// The round trip and the bandwidth between any two Regions.
+    pub(super) line: Mutex<harness::Line>,
     /// The items in all answers so far, by source.
     pub(super) sent: Mutex<[usize; 3]>,
 }
@@ -43,6 +50,7 @@ pub(super) struct World {
 struct Line {
     world: Weak<World>,
     caller: usize,
+    node: NodeId,
 }
 
 impl RegionTransport for Line {
@@ -55,12 +63,19 @@ impl RegionTransport for Line {
         let answered = async move {
             let (world, source) =
                 (self.world.upgrade()?, NAMES.iter().position(|name| *name == region)?);
-            let is_open = || (!world.cuts.lock().contains(&(self.caller, source))).then_some(());
-            sleep(ONE_WAY).await;
+            let is_open = || {
+                let is_cut = world.cuts.lock().contains(&(self.caller, source));
+                (!is_cut && !world.walled_in.lock().contains(&(self.caller, self.node)))
+                    .then_some(())
+            };
+            let harness::Line { round_trip, megabits, .. } = *world.line.lock();
+            sleep(round_trip / 2).await;
             is_open()?;
             let answer =
                 world.node(source).await.global.answer_region(NAMES[self.caller], &request).await;
-            sleep(ONE_WAY).await;
+            let micros =
+                megabits.map_or(0, |megabits| answer.len() as u64 * 8 / u64::from(megabits));
+            sleep(round_trip / 2 + Duration::from_micros(micros)).await;
             is_open()?;
             world.sent.lock()[source] += Answer::decode(&answer).unwrap().items.len();
             Some(answer)
@@ -78,6 +93,10 @@ impl RegionTransport for Line {
 impl World {
     /// One Region for each offset of its clocks. Change logs and tombstones are kept for seconds.
     pub(super) async fn start(seed: u64, ahead_millis: &[u64]) -> Arc<Self> {
+        Self::start_at(FormatLevel::NEWEST, seed, ahead_millis).await
+    }
+
+    pub(super) async fn start_at(level: FormatLevel, seed: u64, ahead_millis: &[u64]) -> Arc<Self> {
         let global = GlobalTiming {
             checkpoint_every: 2 * SECOND,
             silence: 8 * SECOND,
@@ -88,6 +107,8 @@ impl World {
             global,
             stream_retention: 24 * SECOND,
             expiry_scan: SECOND,
+            // As after a start with a wrong clock, or a `trust-clock` by mistake.
+            after_clock_jump: AfterClockJump::Warn,
             ..Upkeep::default()
         };
         let started = (0..).zip(NAMES).zip(ahead_millis).map(|((at, region), ahead)| {
@@ -98,10 +119,16 @@ impl World {
                 heartbeat: SECOND / 4,
                 ..Surroundings::default()
             };
-            TestNodes::start_in(surroundings, FormatLevel::NEWEST, seed * 3 + at, upkeep)
+            TestNodes::start_in(surroundings, level, seed * 3 + at, upkeep)
         });
         let regions = Mutex::new(join_all(started).await.into_iter().map(Arc::new).collect());
-        let world = Arc::new(Self { regions, cuts: Mutex::default(), sent: Mutex::default() });
+        let world = Arc::new(Self {
+            regions,
+            cuts: Mutex::default(),
+            walled_in: Mutex::default(),
+            line: Mutex::new(harness::Line::new(50, None)),
+            sent: Mutex::default(),
+        });
         world.all().for_each(|at| world.connect(at, &world.region(at)));
         world
     }
@@ -138,7 +165,11 @@ impl World {
     /// Lets `nodes` call other Regions as the Region `caller`.
     pub(super) fn connect(self: &Arc<Self>, caller: usize, nodes: &TestNodes) {
         for node in nodes.running() {
-            node.global.connect(Arc::new(Line { world: Arc::downgrade(self), caller }));
+            node.global.connect(Arc::new(Line {
+                world: Arc::downgrade(self),
+                caller,
+                node: node.cluster.node_id(),
+            }));
         }
     }
 
@@ -248,20 +279,24 @@ impl World {
             .await?
             .into_iter()
             .filter_map(|row| Some(decode_attributes(&row.attributes?).unwrap()));
-        Some(items.map(|item| (text(&item["pk"]), text(&item["v"]))).collect())
+        Some(
+            items
+                .map(|item| (text(&item["pk"]), item.get("v").map(text).unwrap_or_default()))
+                .collect(),
+        )
     }
 
     /// Whether `regions` come to have exactly these items.
     pub(super) async fn reach(&self, regions: &[usize], items: &[(&str, &str)]) -> bool {
         let expected =
             Some(items.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect());
-        holds_soon(async || {
-            join_all(regions.iter().map(|at| self.items(*at)))
-                .await
-                .iter()
-                .all(|items| *items == expected)
-        })
-        .await
+        let held = async || join_all(regions.iter().map(|at| self.items(*at))).await;
+        let holds = holds_soon(async || held().await.iter().all(|items| *items == expected)).await;
+        if !holds {
+            let rows = join_all(regions.iter().map(|at| self.rows(*at))).await;
+            println!("not {items:?}: {rows:?}\n{:?}", self.statuses().await);
+        }
+        holds
     }
 
     pub(super) async fn statuses(&self) -> Vec<GlobalTableStatus> {

@@ -21,6 +21,7 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_RESTORE_SEEDS", "24"),
     ("STATOR_STORE_SEEDS", "80"),
     ("STATOR_GLOBAL_SEEDS", "12"),
+    ("STATOR_GLOBAL_MODEL_EVENTS", "3"),
     ("STATOR_WORLD_SEEDS", "24"),
     ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
@@ -28,7 +29,7 @@ const SEEDS: &[(&str, &str)] = &[
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
-    | test(regions_converge_and) | test(in_every_world)";
+    | test(regions_converge_and) | test(in_any_order) | test(in_every_world)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),
@@ -117,8 +118,9 @@ pub(super) fn remainder() -> Result<()> {
     let mut cluster = pytest("conformance", "remainder-cluster")?;
     cluster.arg("--cluster").args(SLOW_ON_A_CLUSTER);
     let mut tools = tools::tests(&junit::file("remainder-tools"))?;
-    let [first_release, ..] = upgrade::RELEASES;
+    let [first_release, _, third_release] = upgrade::RELEASES;
     tools.args(["-m", "long"]).env("STATOR_FIRST_RELEASE", upgrade::release(first_release)?);
+    tools.env("STATOR_THIRD_RELEASE", upgrade::release(third_release)?);
     // The array runs all three, also after a failure.
     [rust, cluster, tools].map(|mut tests| run(&mut tests)).into_iter().collect()
 }

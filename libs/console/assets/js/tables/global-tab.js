@@ -14,6 +14,7 @@ import { callDialog, nameConfirmation } from "./change.js";
 const POLL_SECONDS = 2;
 const STATES = {
   Active: ["Active", "good"],
+  CatchingUp: ["Catching up", "warn"],
   Creating: ["Creating", "warn"],
   Repairing: ["Repairing", "warn"],
   WaitingForPeer: ["Waiting for peer", "warn"],

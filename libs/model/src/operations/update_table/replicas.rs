@@ -7,9 +7,9 @@ use super::UpdateTableRequest;
 use crate::error::ApiError;
 use crate::json::read::{Member, Members};
 use crate::operations::constraints::Constraints;
-use crate::table::{OnDemandThroughput, ReadUnitsOverride, TableClass};
+use crate::table::{OnDemandThroughput, ReadUnitsOverride, ReplicaIndex, TableClass};
 
-/// One change of the replicas, which must have exactly one of the three members.
+/// One change of the replicas, which must have exactly one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReplicaUpdate {
@@ -22,6 +22,9 @@ pub struct ReplicaUpdate {
     /// The Region of the replica to remove.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delete: Option<ReplicaRegion>,
+    /// The local Region, whose replica becomes an ordinary table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disassociate: Option<ReplicaRegion>,
 }
 
 /// The Region of a replica, and the settings in which it differs from the others.
@@ -39,6 +42,11 @@ pub struct ReplicaRegion {
     /// The name of a [`TableClass`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table_class_override: Option<String>,
+    /// Indexes of the table, with the read capacity that they have in this Region. A replica also has the indexes that are not named.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub global_secondary_indexes: Vec<ReplicaIndex>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disassociation_mode: Option<String>,
     #[serde(skip)]
     not_supported: Option<&'static str>,
 }
@@ -52,6 +60,8 @@ pub enum ReplicaAction {
     Update,
     /// Deletes the table in the Region.
     Delete,
+    /// Makes the local replica an ordinary table.
+    Disassociate,
 }
 
 impl ReplicaRegion {
@@ -81,9 +91,14 @@ impl ReplicaRegion {
                 "TableClassOverride must be STANDARD or STANDARD_INFREQUENT_ACCESS",
             ));
         }
-        if self.read_units().is_some_and(|units| units < 1)
-            || self.read_limit().is_some_and(|limit| limit < 1 && limit != -1)
-        {
+        let indexes = self.global_secondary_indexes.iter();
+        let mut reads = indexes
+            .map(|index| (index.read_units(), index.read_limit()))
+            .chain([(self.read_units(), self.read_limit())]);
+        if reads.any(|(units, limit)| {
+            units.is_some_and(|units| units < 1)
+                || limit.is_some_and(|limit| limit < 1 && limit != -1)
+        }) {
             return Err(ApiError::invalid_parameter(
                 "The read units of a replica must be at least 1",
             ));
@@ -95,13 +110,26 @@ impl ReplicaRegion {
 impl ReplicaUpdate {
     /// Checks the model's constraints on an element; `at` is its position, counted from 1.
     pub(super) fn constrain(&self, at: usize, constraints: &mut Constraints) {
-        for (kind, replica) in
-            [("create", &self.create), ("update", &self.update), ("delete", &self.delete)]
-        {
+        for (kind, replica) in [
+            ("create", &self.create),
+            ("update", &self.update),
+            ("delete", &self.delete),
+            ("disassociate", &self.disassociate),
+        ] {
             if let Some(replica) = replica {
-                let path = format!("replicaUpdates.{at}.member.{kind}.regionName");
-                constraints.require(&path, replica.region_name.as_ref());
+                let path = format!("replicaUpdates.{at}.member.{kind}");
+                constraints.require(&format!("{path}.regionName"), replica.region_name.as_ref());
+                for (at, index) in (1..).zip(&replica.global_secondary_indexes) {
+                    let path = format!("{path}.globalSecondaryIndexes.{at}.member.indexName");
+                    constraints.require(&path, index.index_name.as_ref());
+                }
             }
+        }
+        if let Some(ReplicaRegion { disassociation_mode: mode, .. }) = &self.disassociate {
+            let path = format!("replicaUpdates.{at}.member.disassociate.disassociationMode");
+            constraints.require(&path, mode.as_ref());
+            let is_known = |word: &str| (word == "WAIT_FOR_REPLICATION").then_some(());
+            constraints.word(&path, mode.as_deref(), "[WAIT_FOR_REPLICATION]", is_known);
         }
     }
 }
@@ -118,18 +146,31 @@ impl UpdateTableRequest {
     ) -> Result<Vec<(ReplicaAction, &ReplicaRegion)>, ApiError> {
         let mut changes: Vec<(ReplicaAction, &ReplicaRegion)> = Vec::new();
         for update in &self.replica_updates {
-            let (action, replica) = match (&update.create, &update.update, &update.delete) {
-                (Some(replica), None, None) => (ReplicaAction::Create, replica),
-                (None, Some(replica), None) => (ReplicaAction::Update, replica),
-                (None, None, Some(replica)) => (ReplicaAction::Delete, replica),
+            let (action, replica) = match (
+                &update.create,
+                &update.update,
+                &update.delete,
+                &update.disassociate,
+            ) {
+                (Some(replica), None, None, None) => (ReplicaAction::Create, replica),
+                (None, Some(replica), None, None) => (ReplicaAction::Update, replica),
+                (None, None, Some(replica), None) => (ReplicaAction::Delete, replica),
+                (None, None, None, Some(replica)) => (ReplicaAction::Disassociate, replica),
                 _ => {
                     return Err(ApiError::invalid_parameter(
-                        "Each replica update must have exactly one of Create, Update and Delete",
+                        "Each replica update must have exactly one of Create, Update, Delete and Disassociate",
                     ));
                 }
             };
             let region = replica.region();
-            if region == local && action != ReplicaAction::Update {
+            if action == ReplicaAction::Disassociate
+                && (region != local || self.replica_updates.len() > 1)
+            {
+                return Err(ApiError::invalid_parameter(format!(
+                    "Disassociate must be the only replica update, and must name the local Region, {local}"
+                )));
+            }
+            if region == local && matches!(action, ReplicaAction::Create | ReplicaAction::Delete) {
                 return Err(ApiError::validation(
                     "Cannot add or delete the local region through ReplicaUpdates. Use CreateTable, \
                      DeleteTable, or UpdateTable as required.",
@@ -212,6 +253,7 @@ impl Members for ReplicaUpdate {
             "Create" => &mut self.create,
             "Update" => &mut self.update,
             "Delete" => &mut self.delete,
+            "Disassociate" => &mut self.disassociate,
             _ => return value.ignore(),
         };
         *slot = value.new_structure()?;
@@ -236,16 +278,37 @@ impl Members for ReplicaRegion {
                 self.on_demand_throughput_override = value.new_structure()?
             }
             "TableClassOverride" => self.table_class_override = value.text()?,
+            "GlobalSecondaryIndexes" => {
+                self.global_secondary_indexes = value.structures()?.unwrap_or_default()
+            }
+            "DisassociationMode" => self.disassociation_mode = value.text()?,
             _ => {
-                let member = match name {
-                    "KMSMasterKeyId" => Some("KMSMasterKeyId of a replica"),
-                    "GlobalSecondaryIndexes" => Some("GlobalSecondaryIndexes of a replica"),
-                    _ => None,
-                };
-                if value.skip_present()? {
-                    self.not_supported = self.not_supported.or(member);
+                if value.skip_present()? && name == "KMSMasterKeyId" {
+                    self.not_supported = Some("KMSMasterKeyId of a replica");
                 }
             }
+        }
+        Ok(())
+    }
+}
+
+impl Members for ReplicaIndex {
+    const CLASS: &'static str = "ReplicaGlobalSecondaryIndex";
+
+    fn member<'de, A: MapAccess<'de>>(
+        &mut self,
+        name: &str,
+        value: Member<'_, 'de, A>,
+    ) -> Result<(), A::Error> {
+        match name {
+            "IndexName" => self.index_name = value.text()?,
+            "ProvisionedThroughputOverride" => {
+                self.provisioned_throughput_override = value.new_structure()?
+            }
+            "OnDemandThroughputOverride" => {
+                self.on_demand_throughput_override = value.new_structure()?
+            }
+            _ => value.ignore()?,
         }
         Ok(())
     }

@@ -1,6 +1,8 @@
 //! Planning new tables that a job fills: restores. Pure.
 
 use serde::{Deserialize, Serialize};
+use stator_catalog::life::Event;
+use stator_catalog::rows::global::{GlobalRow, MemberRow};
 use stator_catalog::rows::{
     BackupIdRow, BackupStateRow, ClusterRow, ComparisonRow, ContentsRow, CountersRow,
     IndexStatusRow, JobRow, JobStateRow, JobWorkRow, LaterSettingsRow, LoadId, MirrorRow,
@@ -28,6 +30,8 @@ const RESTORES_MAX: usize = 50;
 
 /// A further member of [`RestoreOrder::create_table`]: a resource policy that is described, but has no effect.
 pub(crate) const STORED_POLICY: &str = "StoredPolicy";
+/// A further member of [`RestoreOrder::create_table`]: the other Regions of the global table whose replica is restored.
+pub(crate) const REPLICA_REGIONS: &str = "ReplicaRegions";
 
 /// A restore request to the leader of the meta group: the body of `ControlOperation::RestoreTable`. Nodes send it since format level 2.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -77,6 +81,12 @@ pub fn plan_restore(
     if let Some(policy) = members.get(STORED_POLICY).and_then(|text| text.as_str()) {
         row.settings.set_policy("", policy.to_owned(), planner.now_millis, false);
     }
+    if let Some(regions) = members.get(REPLICA_REGIONS).and_then(|regions| regions.as_array())
+        && state.formats.level >= FormatLevel::GLOBAL_TABLES
+    {
+        let regions = regions.iter().filter_map(|region| region.as_str());
+        row.extras.global = Some(Box::new(outdated_replica(planner, &cluster.region, regions)));
+    }
     let job = JobRow {
         id: LoadId::of_restore(row.table_id),
         began_millis: planner.now_millis,
@@ -100,6 +110,23 @@ pub fn plan_restore(
         (job_key(job.id), Some(job.encode())),
     ];
     Ok(Change::of_rows(writes, answer))
+}
+
+/// Returns the global row of a restored replica, which waits for a rejoin with the `others`.
+fn outdated_replica<'a>(
+    planner: Planner<'_>,
+    region: &str,
+    others: impl Iterator<Item = &'a str>,
+) -> GlobalRow {
+    let mut global = GlobalRow {
+        region: region.to_owned(),
+        cluster_id: planner.cluster_id,
+        members: others.map(|other| (other.to_owned(), MemberRow::default())).collect(),
+        ..GlobalRow::default()
+    };
+    global.members.entry(region.to_owned()).or_default().incarnation = planner.now_millis;
+    global.advance(Event::ProvedOutdated);
+    global
 }
 
 /// Whether the restore may find its files outside the cluster's own store: in a complete mirror, or at a given location.
