@@ -9,7 +9,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from relay import Line
+from conftest import conformance
+from relay import HOST, Line
 from world import Machine, World, eventually, new_table, peers_of, world_in
 
 
@@ -159,6 +160,22 @@ def test_a_node_that_has_joined_moves_and_a_new_machine_replaces_it(world: World
     nodes[0].stator("replace-node", "n3", "--address", new.address)
     eventually(lambda: new.is_ready() and nodes[0].is_whole())
     assert eventually(lambda: new.count(table)) == 20
+
+
+@pytest.mark.long
+def test_a_mistyped_address_cuts_no_node_off_and_is_named(world: World) -> None:
+    nodes, table = grown(world)
+    typo = f"{HOST}:{conformance.free_ports(1)[0]}"
+    nodes[2].kill()
+    nodes[2].start(peers_of(nodes), f"--address={typo}")
+    eventually(lambda: f"does not answer at its new address {typo}" in (nodes[2].folder / "log").read_text())
+    eventually(lambda: nodes[0].put(table, range(20, 30)) and not nodes[0].findings())
+
+    nodes[2].kill()
+    moved = world.machine("n3", copy_of=nodes[2])
+    moved.start(peers_of([*nodes[:2], moved]), f"--address={typo}")
+    eventually(lambda: f"at the address of n3, or at {typo}" in moved.findings())
+    assert not moved.is_ready()
 
 
 @pytest.mark.long

@@ -35,6 +35,8 @@ use crate::error::StartError;
 
 /// The pause before a node tries again to bring its row of the catalog up to date.
 const UPDATE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The third failed update is logged, and then one in so many.
+const WARN_EVERY_ATTEMPTS: u64 = 300;
 
 /// What a node needs to join its cluster.
 pub(super) struct Joining {
@@ -196,15 +198,19 @@ impl Joining {
         let update = async move {
             let mut versions = database.cluster.catalog().versions();
             while database.membership.own_place().is_none() && versions.changed().await.is_ok() {}
-            loop {
+            for attempt in 1_u64.. {
                 match database.membership.update_own_row(&address).await {
                     Ok(_) => return,
                     Err(refused) if refused.code.http_status() < 500 => {
                         tracing::warn!(%refused, "the catalog keeps the rack and the address that this node had before");
                         return;
                     }
-                    Err(_) => sleep(UPDATE_AGAIN_AFTER).await,
+                    Err(problem) if attempt % WARN_EVERY_ATTEMPTS == 3 => {
+                        tracing::warn!(%problem, "the catalog does not have this node's rack and address yet; will retry");
+                    }
+                    Err(_) => {}
                 }
+                sleep(UPDATE_AGAIN_AFTER).await;
             }
         };
         self.tasks.spawn("update own row", async move {

@@ -19,7 +19,9 @@ use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
-use stator_volume::identity::bootstrap::{Admission, Applicant, Seat, standing_of};
+use stator_volume::identity::bootstrap::{
+    Admission, Applicant, DetailsAnswer, Seat, details_of, standing_of,
+};
 use tokio::time::Instant;
 
 use super::Membership;
@@ -110,7 +112,7 @@ impl Membership {
     /// Updates this node's catalog row to match its configuration. Returns whether the row changed.
     ///
     /// # Errors
-    /// The reason for the refusal, or a 500 if no leader was reached.
+    /// The reason for the refusal, or a 500 if no leader was reached or the node does not answer at its new address yet.
     #[boxed]
     pub async fn update_own_row(&self, address: &OwnAddress) -> Result<bool, ApiError> {
         let state = self.cluster.catalog.current();
@@ -119,20 +121,40 @@ impl Membership {
         if state.nodes.len() > 1 && state.formats.level < FormatLevel::MEMBERS {
             return Ok(false);
         }
-        let order = NodeOrder {
+        let mut order = NodeOrder {
             node_id: held.node_id,
             name: self.cluster.identity.name.clone(),
             rack: self.rack.clone(),
             address: address.wanted(held.extras.address.as_ref()),
         };
+        // A mistyped address would cut the node off. If only other nodes can reach the new one, they record it.
+        let mut outcome = Ok(());
+        if let (Some(old), Some(new)) = (&held.extras.address, &order.address)
+            && old != new
+            && state.nodes.len() > 1
+            && !self.answers_at(new).await
+        {
+            outcome = Err(ApiError::unavailable(format!(
+                "this node does not answer at its new address {new}, so it keeps {old}; check --address and --peers"
+            )));
+            order.address = Some(old.clone());
+        }
         let is_same = (&order.name, &order.rack) == (&held.name, &held.rack)
             && order.address == held.extras.address;
-        if is_same {
-            return Ok(false);
+        if !is_same {
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            self.cluster.control(ControlOperation::UpdateNode, encode(&order), deadline).await?;
         }
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        self.cluster.control(ControlOperation::UpdateNode, encode(&order), deadline).await?;
-        Ok(true)
+        outcome.map(|()| !is_same)
+    }
+
+    /// Whether a process with this node's name and cluster answers at `address`.
+    async fn answers_at(&self, address: &str) -> bool {
+        let (contact, identity) =
+            (self.cluster.reach.addresses.book.contact(address), &self.cluster.identity);
+        let answer =
+            details_of(&*self.cluster.transport, contact, Instant::now() + CALL_BACK_WITHIN).await;
+        matches!(answer, DetailsAnswer::Said(it) if it.name == identity.name && it.cluster_id == Some(identity.founding.cluster_id))
     }
 
     /// The name of this node in the catalog, and whether the cluster has other nodes. `None` before it was founded.

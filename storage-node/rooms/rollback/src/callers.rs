@@ -30,7 +30,7 @@ pub(super) struct Caller {
     name: String,
     run: u64,
     /// The address that its flags name.
-    address: Option<String>,
+    pub(super) address: Option<String>,
     host: Option<String>,
 }
 

@@ -84,8 +84,9 @@ impl Rollbacks {
         let is_out = self.cluster.other_nodes().all(|node| guard.gate().is_blocked(node));
         is_out.then(|| {
             let (peer, name) = (self.cluster.name_of(peer), &self.cluster.identity.name);
+            let announced = self.as_caller(guard).address.map(|address| format!(", or at {address}")).unwrap_or_default();
             format!(
-                "{peer} does not reach this process at the address of {name}. If it is a copy, stop it. If {name} has moved, stop the old \
+                "{peer} does not reach this process at the address of {name}{announced}. If it is a copy, stop it. If {name} has moved, stop the old \
                  process, and name the new address in --address"
             )
         })
