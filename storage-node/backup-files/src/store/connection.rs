@@ -113,3 +113,34 @@ impl Connection {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_upload_that_times_out_gets_a_client_with_twice_the_time_up_to_a_limit() {
+        let mut settings =
+            StoreSettings { url: "s3://bucket".to_owned(), ..StoreSettings::default() };
+        settings.options = ["aws_access_key_id=a", "aws_secret_access_key=b"]
+            .map(|option| crate::store::parse_option(option).unwrap())
+            .to_vec();
+        let store = crate::BackupStore::open(&settings, "a").unwrap();
+        let connection = &store.bucket.connection;
+        let step_time_after = async |took| {
+            let (before, earlier) =
+                (connection.current().unwrap(), connection.state.lock().step_time);
+            connection.note_failed_upload(took);
+            let client = connection.client(false).await.unwrap();
+            let step_time = connection.state.lock().step_time;
+            assert_eq!(Arc::ptr_eq(&before, &client), step_time == earlier);
+            step_time
+        };
+        assert_eq!(step_time_after(STEP_TIME / 2).await, STEP_TIME, "that was no timeout");
+        assert_eq!(step_time_after(STEP_TIME).await, STEP_TIME * 2);
+        for _ in 0..6 {
+            step_time_after(STEP_TIME_MAX).await;
+        }
+        assert_eq!(step_time_after(STEP_TIME_MAX).await, STEP_TIME_MAX);
+    }
+}
