@@ -7,6 +7,8 @@ pub enum Bug {
     LateAnswersDropped,
     /// An append times out after one second, whatever its size.
     FixedDeadline,
+    /// A leader begins a handover although its successor is far behind.
+    EarlyHandover,
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -11,6 +11,7 @@ use super::GroupHandle;
 use super::member_plan::{GroupMembers, Step, is_as_wanted, next_step};
 use crate::ReadError;
 use crate::ids::NodeId;
+use crate::planted::{self, Bug};
 use crate::raft::{RaftLogId, from_membership};
 
 /// How long a change may take. Without a majority it would take for ever.
@@ -94,7 +95,8 @@ impl GroupHandle {
             return Err(ReadError::NotLeader { hint: self.leader() });
         }
         let mut metrics = self.inner.raft.metrics();
-        let end = metrics.borrow_watched().last_log_index;
+        let end =
+            metrics.borrow_watched().last_log_index.filter(|_| !planted::has(Bug::EarlyHandover));
         let caught_up = async {
             while !self.members().iter().any(|member| member.node == to && member.matched >= end) {
                 metrics.changed().await.map_err(|_| ReadError::StorageFailed)?;

@@ -12,7 +12,7 @@ use stator_reshape::plan::Shape;
 use tokio::time::sleep;
 
 use super::{NAMES, Outcome, SECOND, World, seeds};
-use crate::harness::{GROUPS, Line, assert_repeats, simulate};
+use crate::harness::{Line, assert_repeats, simulate};
 
 /// After the last change of the world, requests succeed again within this time (docs/explanation/guarantees.md).
 const SERVES_AFTER: Duration = Duration::from_secs(30);
@@ -186,18 +186,24 @@ fn a_backlog_crosses_a_thin_line_at_nearly_its_speed() {
 
 #[test]
 fn a_preferred_node_that_lacks_few_but_large_entries_gets_no_leadership() {
-    simulate(async {
+    let longest_write = async || {
         let world = World::begin(1).await;
         world.leave_behind(NAMES[2], 10).await;
         world.nodes.set_line(NAMES[2], Line::new(0, Some(1)));
         world.start_node(NAMES[2]).await;
-        let node = world.node(NAMES[0]);
-        let term = || node.cluster.groups.get(GROUPS[2]).unwrap().replica.status().term;
-        let before = term();
-        sleep(SECOND * 20).await;
-        assert_eq!(term(), before);
+        let (node, mut longest) = (world.node(NAMES[0]), Duration::ZERO);
+        for _ in 0..400 {
+            let began = tokio::time::Instant::now();
+            let is_written = world.put(&node, 1).await.is_ok();
+            longest = longest.max(if is_written { began.elapsed() } else { Duration::MAX });
+            sleep(SECOND / 20).await;
+        }
         world.nodes.stop().await;
-    });
+        longest
+    };
+    assert!(simulate(longest_write()) < SECOND / 4);
+    planted::set(Some(Bug::EarlyHandover));
+    assert!(simulate(longest_write()) >= SECOND / 4, "the planted bug is not caught");
 }
 
 #[test]
