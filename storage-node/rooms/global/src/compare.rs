@@ -83,7 +83,7 @@ impl Link {
             let lacking = own.items.iter().filter(|item| {
                 is_before(&item.position, next.as_ref()) && find(&answer.items, item).is_none()
             });
-            deletions.extend(lacking.filter_map(|item| pruned(item, other)));
+            deletions.extend(lacking.filter_map(|item| pruned(item, other, &global.region)));
         }
         let count = deletions.len();
         answer.items.retain(|item| item.beats(find(&own.items, item)));

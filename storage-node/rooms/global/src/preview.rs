@@ -80,7 +80,7 @@ impl GlobalTables {
                 Reply::Items { next } if is_before(&from, next.as_ref()) => {
                     let end =
                         own.items.partition_point(|item| is_before(&item.position, next.as_ref()));
-                    count(&mut preview, own.items.split_at(end).0, &answer.items, &other);
+                    count(&mut preview, own.items.split_at(end).0, &answer.items, &other, local);
                     next
                 }
                 reply => return Err(refusal(reply)),
@@ -96,6 +96,7 @@ fn count(
     own: &[VersionedItem],
     theirs: &[VersionedItem],
     other: &ReplicaState,
+    local: &str,
 ) {
     let changes = |item: &VersionedItem, held: Option<&VersionedItem>| {
         item.beats(held)
@@ -106,7 +107,7 @@ fn count(
     }
     for item in own {
         match find(theirs, item) {
-            None if pruned(item, other).is_some() => preview.pruned += 1,
+            None if pruned(item, other, local).is_some() => preview.pruned += 1,
             held => preview.sent += u64::from(changes(item, held)),
         }
     }

@@ -54,19 +54,28 @@ fn take_gaps(global: &mut GlobalRow, other: &ReplicaState, region: &str) {
     }
 }
 
-/// Whether `other` has surely had the write with this version. Nobody vouches for the writes of a Region that was never a member.
-pub(super) fn has_had(other: &ReplicaState, version: Version) -> bool {
+/// Whether `other` has surely had the write with this version, which the replica in the Region `local` has.
+///
+/// Nobody vouches for the writes of a Region that was never a member. Nor for those since `local` was last in step with all others: it
+/// may be the only Region that has them, if their writer was rolled back and no other Region noticed.
+pub(super) fn has_had(other: &ReplicaState, version: Version, local: &str) -> bool {
     let origin = other.members.iter().find(|(region, _)| version.is_from(RegionId::of(region)));
     origin.is_some_and(|(region, member)| {
-        let gaps = other.gaps.get(region).filter(|_| !faults::has(Fault::GapsIgnored));
+        let mut gaps = other.gaps.get(region).into_iter().flatten();
+        let is_doubtful = version.millis() >= other.member(local).delivered_millis
+            || gaps.any(|gap| gap.contains(version.millis()));
         version.millis() < member.delivered_millis
-            && !gaps.into_iter().flatten().any(|gap| gap.contains(version.millis()))
+            && (!is_doubtful || faults::has(Fault::GapsIgnored))
     })
 }
 
 /// Returns the deletion of `item`, which `other` lacks, if `other` has provably had it. It beats that item and no later write.
-pub(super) fn pruned(item: &VersionedItem, other: &ReplicaState) -> Option<VersionedItem> {
-    (item.attributes.is_some() && has_had(other, item.version)).then(|| VersionedItem {
+pub(super) fn pruned(
+    item: &VersionedItem,
+    other: &ReplicaState,
+    local: &str,
+) -> Option<VersionedItem> {
+    (item.attributes.is_some() && has_had(other, item.version, local)).then(|| VersionedItem {
         position: item.position.clone(),
         version: item.version.successor(),
         attributes: None,

@@ -105,6 +105,8 @@ fn a_region_is_removed_without_its_help_and_brings_its_own_writes_when_it_return
         let world = World::with_table(5, &[0, 0]).await;
         world.write(0, "deleted", Some("old")).await;
         assert!(world.reach(&[1], &[("deleted", "old")]).await);
+        // A rejoin keeps the items from just before the removal.
+        sleep(20 * SECOND).await;
         world.isolate(1);
         world.write(1, "alone", Some("b")).await;
         world.change(0, ReplicationChange::Remove { region: "b-1".to_owned() }).await;

@@ -79,6 +79,8 @@ struct Replica {
     global: GlobalRow,
     /// By key: the version, and whether it is an item and not a tombstone.
     rows: BTreeMap<u8, (Version, bool)>,
+    /// It took writes before it met another Region. So it can only be merged, and serves meanwhile.
+    has_own_items: bool,
 }
 
 #[derive(Clone)]
@@ -138,8 +140,11 @@ impl World {
                 rows.retain(|_, (_, is_item)| *is_item);
                 let members =
                     REGIONS.map(|region| (region.to_owned(), MemberRow::default())).into();
-                self.replicas[at] =
-                    Some(Replica { global: GlobalRow { members, ..GlobalRow::default() }, rows });
+                self.replicas[at] = Some(Replica {
+                    global: GlobalRow { members, ..GlobalRow::default() },
+                    rows,
+                    has_own_items: false,
+                });
                 self.rejoin(at, keeps_items);
             }
             Order::RollBack { at, day } => {
@@ -176,7 +181,8 @@ impl World {
                 *global.link_mut(REGIONS[other]) = Default::default();
                 global.link_mut(REGIONS[other]).duty = Some(DutyRow::AwaitCopy);
                 let global = new_replica(&self.state(at, other).unwrap(), REGIONS[other], now);
-                self.replicas[other] = Some(Replica { global, rows: BTreeMap::new() });
+                self.replicas[other] =
+                    Some(Replica { global, rows: BTreeMap::new(), has_own_items: false });
             }
         }
         true
@@ -188,7 +194,7 @@ impl World {
         let replica = self.replicas[at].get_or_insert_with(|| {
             let mut global = next_incarnation(GlobalRow::default(), REGIONS[at], now);
             note_first_incarnation(&mut global, now);
-            Replica { global, rows: BTreeMap::new() }
+            Replica { global, rows: BTreeMap::new(), has_own_items: false }
         });
         REGIONS.iter().for_each(|region| add_member(&mut replica.global, region, now));
         before.as_ref() != Some(&replica.global)
@@ -216,7 +222,7 @@ impl World {
             self.now_millis += 2 * DAY_MILLIS;
             self.exchange(cut)?;
             for (at, replica) in self.replicas.iter_mut().enumerate() {
-                let Some(Replica { global, rows }) = replica else { continue };
+                let Some(Replica { global, rows, .. }) = replica else { continue };
                 let silent = (0..REGIONS.len()).filter(|other| {
                     !is_open(cut, at, *other) && global.has_replica(REGIONS[*other])
                 });
@@ -258,6 +264,11 @@ impl World {
                 self.now_millis += 1;
                 let is_refused = (0..3).any(|other| self.is_asked_to_rejoin(at, other));
                 match self.global(at).map(|global| global.life()) {
+                    // Another Region has added it again before it had left.
+                    Some(Life::Leaving(Departure::Disassociation)) => {
+                        let now = self.now_millis;
+                        detach(self.global(at).unwrap(), now);
+                    }
                     Some(_) if !has_reference && last == Some(at) => self.rejoin(at, true),
                     Some(Life::Outdated | Life::Detached) => self.rejoin(at, false),
                     _ if is_refused => self.rejoin(at, false),
@@ -297,6 +308,8 @@ impl World {
                 self.released.insert(key);
             }
             replica.rows.insert(self.next_key, (version, true));
+            replica.has_own_items |=
+                replica.global.current_millis == 0 && !replica.global.is_commanded;
             self.next_key += 1;
         }
     }
@@ -327,7 +340,7 @@ impl World {
             let global = &replica.global;
             global.life().is_settled()
                 && global.has_items
-                && !global.merges
+                && !replica.has_own_items
                 && !replica.rows.contains_key(&OLDEST)
         };
         let lacking =
@@ -342,7 +355,7 @@ impl World {
         let (now, region) = (self.now_millis, REGIONS[source]);
         let (own, other) = (self.state(at, source), self.state(source, at));
         let theirs = self.replicas[source].clone();
-        let Some(Replica { global, rows }) = &mut self.replicas[at] else { return };
+        let Some(Replica { global, rows, .. }) = &mut self.replicas[at] else { return };
         if !global.has_replica(region) || global.life() == Life::Outdated {
             return;
         }
@@ -372,7 +385,8 @@ impl World {
                     version: held.0,
                     attributes: held.1.then(Bytes::new),
                 };
-                *held = pruned(&item, &other).map_or(*held, |deletion| (deletion.version, false));
+                *held = pruned(&item, &other, REGIONS[at])
+                    .map_or(*held, |deletion| (deletion.version, false));
             }
         }
         for (key, row) in theirs.rows {
@@ -439,7 +453,7 @@ impl World {
 
     /// Returns the state that the replica in `at` tells the one in `reader`.
     fn state(&self, at: usize, reader: usize) -> Option<ReplicaState> {
-        let Replica { global, rows } = self.replicas[at].as_ref()?;
+        let Replica { global, rows, .. } = self.replicas[at].as_ref()?;
         let incarnation = self.replicas[reader].as_ref().map_or(0, |it| it.global.incarnation());
         Some(ReplicaState {
             has_items: global.has_items || !rows.is_empty(),
