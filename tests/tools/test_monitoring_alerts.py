@@ -130,7 +130,7 @@ CASES = [
     # The time of the test begins at 0.
     Case("StatorBackupTooOld", "A table of schedule shop/nightly has had no good backup for 2d 0h 20m 0s",
          {LAST_GOOD: f"{-2 * DAY}x20"}, {LAST_GOOD: f"{-DAY}x20"}, NIGHTLY),
-    gauge("StatorGlobalTableStalled", "Replication of table t from paris has stalled",
+    gauge("StatorGlobalTableStalled", "Replication of table t with paris has stalled",
           "stator_global_table_stalled", LINK, 1, 0),
     Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris", {LAG: "120x20"}, {LAG: "1x20"}, LINK),
     Case("StatorGlobalTableLag", "Table t is 2m 0s behind paris",

@@ -121,6 +121,8 @@ impl Region<'_> {
                 serde_json::from_str::<Value>(&item).unwrap()["writer"].as_str().map(str::to_owned)
             }
             Err(error) if error.contains("has no item") => None,
+            // An empty table that joins serves nothing until it has copied the items.
+            Err(error) if error.contains("is CREATING") || error.contains("still copying") => None,
             Err(error) => panic!("{error}"),
         }
     }
