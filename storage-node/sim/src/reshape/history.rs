@@ -399,5 +399,5 @@ fn a_copy_without_the_last_writes_is_caught() {
 
 #[test]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked, 8);
+    is_caught(Fault::HandedOverLocked, 4);
 }
