@@ -45,6 +45,7 @@ def test_a_deleted_replica_that_is_cut_off_stays_until_its_writes_have_arrived(r
         refusal = stator(paris)("delete-table", TABLE, "--yes", code=1).err
         assert "stays DELETING" in refusal
         assert "Up to 20 writes are at stake" in refusal, refusal
+        assert next(iter(unsent)) in stator(paris)("export", TABLE).out
         assert f"stator replica force {TABLE}" in stator(paris)("replica", "status", TABLE, code=3).out
         restart(paris)
         assert described(paris)["TableStatus"] == "DELETING"

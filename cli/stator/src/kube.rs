@@ -142,7 +142,9 @@ impl Installation {
         }
     }
 
-    /// Forwards ports to a storage pod: to the one that is `asked` for, or a ready one if there is any. One that only runs can still tell what it waits for.
+    /// Forwards ports to a storage pod: the `asked` one, or else a ready one if there is any.
+    ///
+    /// A pod that is not ready can still tell what it waits for.
     pub(crate) async fn forward(
         &self,
         asked: Option<&str>,

@@ -66,7 +66,7 @@ async fn rotate(admin: &Client, wait_seconds: u32) -> Result<ExitCode> {
         sleep(Duration::from_millis(200)).await;
     }
     say(&format!(
-        "{} has a new authority, and no paired Region trusts the old one. Its earlier peer files are void",
+        "{} has a new authority, and no paired Region trusts the old one. Delete its earlier peer files: adding one restores that trust",
         admin.region
     ));
     Ok(ExitCode::SUCCESS)
