@@ -21,7 +21,7 @@
 //! | `Behind` | do everything | as far as the links work | ACTIVE, or UPDATING during a merge |
 //! | `Outdated`, `Rejoining` | read, and put or delete without a condition | after the rejoin | UPDATING |
 //! | `Leaving` for a deletion | read | yes | DELETING |
-//! | `Leaving` for a disassociation | do everything | yes | UPDATING |
+//! | `Leaving` for a disassociation | do everything | those from before the request | UPDATING |
 //! | `Detached` | do everything | no | ACTIVE |
 
 use stator_model::error::{ApiError, ErrorCode};

@@ -14,7 +14,8 @@ use super::protocol::ReplicaState;
 
 /// Notes that a table, which was created at `created_millis`, is global from now on.
 ///
-/// It has had all its writes so far, although those of deleted items have left no tombstones. Older items came from a backup.
+/// The table has seen every write since its creation, so a missing item of that time was deleted. Items from before its creation came
+/// from a backup, so that time is a gap.
 pub(super) fn note_first_incarnation(global: &mut GlobalRow, created_millis: u64) {
     let region = global.region.clone();
     let own = global.members.entry(region.clone()).or_default();
@@ -56,8 +57,8 @@ fn take_gaps(global: &mut GlobalRow, other: &ReplicaState, region: &str) {
 
 /// Whether `other` has surely had the write with this version, which the replica in the Region `local` has.
 ///
-/// Nobody vouches for the writes of a Region that was never a member. Nor for those since `local` was last in step with all others: it
-/// may be the only Region that has them, if their writer was rolled back and no other Region noticed.
+/// False if the writer was never a member. Also false for a write from after `local` was last in sync with all Regions. Only `local`
+/// may have that write, if its writer was rolled back and no other Region noticed.
 pub(super) fn has_had(other: &ReplicaState, version: Version, local: &str) -> bool {
     let origin = other.members.iter().find(|(region, _)| version.is_from(RegionId::of(region)));
     origin.is_some_and(|(region, member)| {

@@ -150,7 +150,7 @@ fn newer_settings(
 
 /// Returns the table's row after one step towards the settings of `other`. A step changes one setting or index.
 ///
-/// A setting that does not fit holds up no other. It is the error only when nothing else is left.
+/// Skips a setting that cannot be applied, and returns its error only if no other step is possible.
 pub(super) fn follow_settings(
     planner: Planner<'_>,
     table: &Table,
