@@ -140,12 +140,14 @@ storageCluster:
   wording: current
   # Two racks never run on Kubernetes nodes with the same value of this label. Nodes without the label may run any rack.
   topologyKey: topology.kubernetes.io/zone
-  # `preferred` for clusters with fewer Kubernetes nodes than racks, such as a kind cluster of one node.
-  podAntiAffinityType: required
+  # `required`: each storage node waits for its own Kubernetes node. `preferred`: they may share one. `auto`: `preferred` if Kubernetes
+  # has exactly one node when the cluster is created, otherwise `required`.
+  podAntiAffinityType: auto
   # Requests and limits of each storage node. Raise them with more data or connections.
+  # The processor request defaults to 250m, and to 100m where `auto` has found one Kubernetes node.
   # A Kubernetes node that runs short of memory first evicts pods that use more than their request.
   resources:
-    requests: {cpu: 250m, memory: 512Mi}
+    requests: {memory: 512Mi}
     limits: {memory: 2Gi}
 
 # The DaxCluster `default`, which the operator creates together with the StorageCluster `default`.

@@ -15,6 +15,7 @@ mod disruption;
 mod encryption;
 pub mod global_table;
 pub mod migration;
+mod placement;
 mod replacement;
 mod replication;
 mod report;

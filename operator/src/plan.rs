@@ -24,6 +24,7 @@ pub mod retention;
 pub mod rollout;
 pub mod scheduled_backup;
 pub mod shared_settings;
+pub mod spread;
 pub mod storage_cluster;
 pub mod table;
 pub mod table_changes;
@@ -231,6 +232,7 @@ pub fn paused(before: &[Condition]) -> Vec<Condition> {
     ];
     conditions.extend(kept(condition::HIBERNATED));
     conditions.extend(kept(condition::ENCRYPTED));
+    conditions.extend(kept(condition::SPREAD_RELAXED));
     conditions
 }
 

@@ -2,6 +2,11 @@
 {{- if not (kindIs "invalid" $storageCluster.accountId) }}
 {{- $storageCluster = merge (dict "accountId" (include "stator.accountId" .)) $storageCluster }}
 {{- end }}
+{{- /* Without a request, Kubernetes would request the whole limit. */}}
+{{- $resources := $storageCluster.resources | default dict }}
+{{- if and (hasKey ($resources.limits | default dict) "cpu") (not (hasKey ($resources.requests | default dict) "cpu")) }}
+{{- $storageCluster = mergeOverwrite (deepCopy $storageCluster) (dict "resources" (dict "requests" (dict "cpu" "250m"))) }}
+{{- end }}
 # The operator's defaults, for everything that a manifest leaves open.
 apiVersion: v1
 kind: ConfigMap

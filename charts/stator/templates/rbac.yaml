@@ -112,7 +112,7 @@ rules:
     resources: [persistentvolumeclaims]
     verbs: [get, list, patch, delete]
   # To say why a volume keeps its pod from being scheduled, whether a kube node is left that can reach it, and which kube node
-  # has stopped answering. Also to count the zones for a new cluster.
+  # has stopped answering. Also to count the kube nodes and zones for a new cluster.
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [list]

@@ -17,7 +17,11 @@ use crate::{
         ADMIN_PORT, API_PORT, FENCE_GATE, HOSTNAME_LABEL, RACK_LABEL, RPC_PORT,
         STORAGE_CLUSTER_LABEL, STORAGE_CONTAINER, STORAGE_OPS_PORT, StorageNames,
     },
-    plan::{budget::Budget, fence, hibernation},
+    plan::{
+        budget::Budget,
+        fence, hibernation,
+        spread::{self, Spread},
+    },
 };
 
 pub use self::standing::{LiveSet, Standing, present};
@@ -27,6 +31,9 @@ pub const PEERS: &str = "STATOR_PEERS";
 
 /// The member of the ConfigMap with [`Standing::placement`], as JSON.
 pub const PLACEMENT: &str = "placement";
+
+/// The member of the ConfigMap with [`Standing::spread`], as JSON.
+pub const SPREAD: &str = "spread";
 
 /// A variable, because an older image would refuse the flag.
 pub const REPLICATION_LISTEN: &str = "STATOR_REPLICATION_LISTEN";
@@ -190,6 +197,9 @@ impl<'a> Builder<'a> {
         if let Some(placement) = &self.standing.placement {
             extend(&mut data, json!({PLACEMENT: json!(placement).to_string()}));
         }
+        if let Some(spread) = self.standing.spread {
+            extend(&mut data, json!({SPREAD: json!(spread).to_string()}));
+        }
         let content = json!({"data": data});
         let (namespace, name) = (&self.names.namespace, self.names.storage());
         Child::new(CONFIG_MAP, namespace, name, None, &self.labels(), content)
@@ -325,7 +335,9 @@ impl<'a> Builder<'a> {
         self.add_peers(&mut container);
         self.add_cache_metrics(&mut container);
         extend(&mut container, probes());
-        let requests = json!({"cpu": "250m", "memory": "512Mi"});
+        // Two Regions then fit beside a control plane, on a machine with two processors.
+        let cpu = if self.standing.spread == Some(Spread::OneKubeNode) { "100m" } else { "250m" };
+        let requests = json!({"cpu": cpu, "memory": "512Mi"});
         let resources = with_requests(&spec.resources, &requests);
         extend(&mut container, json!({"resources": resources}));
         if let Some(env) = container.get_mut("env").and_then(Value::as_array_mut) {
@@ -391,7 +403,7 @@ impl<'a> Builder<'a> {
             json!({"labelSelector": {"matchExpressions": [own, other_racks]}, "topologyKey": spec.topology_key}),
             json!({"labelSelector": {"matchExpressions": [own]}, "topologyKey": HOSTNAME_LABEL}),
         ];
-        let anti_affinity = if spec.pod_anti_affinity_type == "preferred" {
+        let anti_affinity = if spread::is_relaxed(spec, self.standing.spread) {
             let weighted: Vec<Value> =
                 apart.iter().map(|term| json!({"weight": 100, "podAffinityTerm": term})).collect();
             json!({"preferredDuringSchedulingIgnoredDuringExecution": weighted})

@@ -113,7 +113,7 @@ pub(super) async fn report<K: Reported>(
         of_backups.map(|message| EventDraft::warning(condition::BACKUPS_DEGRADED, message));
     let event = health.transition(before).or(of_backups);
     conditions.extend(backups);
-    for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED] {
+    for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED, condition::SPREAD_RELAXED] {
         conditions.extend(condition::find(status.conditions(), kind).cloned());
     }
     write(object, status, conditions, event, context).await

@@ -4,7 +4,11 @@ use futures::future::join_all;
 use kube::Resource as _;
 use stator_admin_api::NodeState;
 
-use super::{Context, ReconcileError, absence, storage_cluster::admin};
+use super::{
+    Context, ReconcileError, absence,
+    placement::{self, Age},
+    storage_cluster::admin,
+};
 use crate::{
     children::{
         secrets::Keys,
@@ -15,10 +19,11 @@ use crate::{
     observe,
     plan::{
         EventDraft, Health,
-        placement::Placement,
         replacement::volume_claim,
         resize::{ResizeStep, accepted, refused},
-        storage_cluster::{ClusterView, NodeView, PodView, StorageObservation, StoragePlan},
+        storage_cluster::{
+            ClusterView, NodeView, PodView, StorageObservation, StoragePlan, has_formed,
+        },
         table::LATER,
     },
     service::ServiceError,
@@ -55,13 +60,15 @@ pub(super) async fn standing(
         }
     }
     let image = storage::image(cluster, &context.defaults);
-    let placement = if sets.is_empty() && absence::volumes(names, context).await?.is_empty() {
-        Placement::choose(&cluster.spec, &observe::kube_node_labels(&context.kubernetes).await?)
+    let age = if sets.is_empty() && absence::volumes(names, context).await?.is_empty() {
+        Age::New
+    } else if served.is_none() && !has_formed(cluster) {
+        Age::Unformed
     } else {
-        let stored = observe::placement(&context.kubernetes, names).await?;
-        stored.and_then(|placement| placement.retain(&cluster.spec))
+        Age::Formed
     };
-    Ok(Standing { placement, ..Standing::new(size, sets, listed.is_some(), image) })
+    let (placement, spread) = placement::decide(cluster, age, context).await?;
+    Ok(Standing { placement, spread, ..Standing::new(size, sets, listed.is_some(), image) })
 }
 
 /// What the running pods say of themselves that the cluster does not list.

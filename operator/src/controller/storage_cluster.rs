@@ -10,7 +10,9 @@ use super::{
     autoscaling::{grown, make_room},
     backup_store,
     disruption::disrupt,
-    encryption, is_paused, live_cluster, readable,
+    encryption, is_paused, live_cluster,
+    placement::unless_forbidden,
+    readable,
     replacement::replace,
     report::{report, report_failure, report_pause},
     resize::{outsiders, resize, standing},
@@ -121,6 +123,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     let mut observed = observe(cluster, (present, sets), &names, &keys, context).await?;
     observed.store_trouble = store_trouble;
     observed.has_served = served.is_some();
+    observed.spread = standing.spread;
     if let Some(restore) =
         cluster.spec.restore.as_ref().filter(|_| was_restored(cluster, served.as_ref()))
     {
@@ -167,13 +170,15 @@ async fn observe(
     if pods.iter().any(|pod| pod.is_unscheduled) {
         let classes = observe::storage_classes(kubernetes).await?;
         wrong_class = class_trouble(cluster.spec.volume.storage_class_name.as_deref(), &classes);
-        stranded =
-            observe::stranded_pods(kubernetes, &names.namespace, &pods, context.now()).await?;
+        let found = observe::stranded_pods(kubernetes, &names.namespace, &pods, context.now());
+        stranded = unless_forbidden(found.await)?.unwrap_or_default();
     }
     let mut shortage = None;
     if pods.iter().any(|pod| pod.is_unscheduled) && !has_formed(cluster) {
-        shortage = zone_shortage(&cluster.spec, &observe::kube_node_labels(kubernetes).await?);
+        let kube_nodes = unless_forbidden(observe::kube_node_labels(kubernetes).await)?;
+        shortage = zone_shortage(&cluster.spec, &kube_nodes.unwrap_or_default());
     }
+    let lost = unless_forbidden(observe::lost_kube_nodes(kubernetes, &pods, context.now()).await)?;
     let refused = observe::refused_pods(kubernetes, &names.namespace, &present, &pods).await;
     let view = cluster_view(cluster, &pods, keys, context).await;
     let outsiders = match &view {
@@ -189,9 +194,10 @@ async fn observe(
         has_served: false,
         class_trouble: wrong_class,
         zone_shortage: shortage,
+        spread: None,
         refused,
         stranded,
-        lost_kube_nodes: observe::lost_kube_nodes(kubernetes, &pods, context.now()).await?,
+        lost_kube_nodes: lost.unwrap_or_default(),
         store_trouble: None,
         sets,
         pods,

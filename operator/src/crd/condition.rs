@@ -44,6 +44,8 @@ pub const HIBERNATED: &str = "Hibernated";
 pub const BACKUPS_DEGRADED: &str = "BackupsDegraded";
 /// Whether all tables of a storage cluster are encrypted. Absent with storage nodes that cannot encrypt.
 pub const ENCRYPTED: &str = "Encrypted";
+/// Whether `podAntiAffinityType: auto` lets storage nodes share a machine. Absent if the operator has counted several.
+pub const SPREAD_RELAXED: &str = "SpreadRelaxed";
 /// Records have left the stream before a trigger read them. Present only while it is true.
 pub const RECORDS_EXPIRED: &str = "RecordsExpired";
 /// ACK: the service matches the spec.

@@ -109,9 +109,9 @@ pub struct StorageClusterSpec {
     #[schemars(length(min = 1, max = 317))]
     pub topology_key: String,
     /// `required`: a pod waits until it can run apart from the other racks. `preferred`: racks may share a zone or a Kubernetes node,
-    /// for small clusters.
+    /// for small clusters. `auto`: `preferred` if Kubernetes has exactly one node when the cluster is created, otherwise `required`.
     #[serde(default = "default_anti_affinity")]
-    #[schemars(extend("enum" = ["required", "preferred"]))]
+    #[schemars(extend("enum" = ["required", "preferred", "auto"]))]
     pub pod_anti_affinity_type: String,
     /// Labels that a Kubernetes node must have to run the pods.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

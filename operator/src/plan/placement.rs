@@ -57,7 +57,7 @@ pub fn zone_shortage(spec: &StorageClusterSpec, kube_nodes: &[Labels]) -> Option
 }
 
 fn needs_zones(spec: &StorageClusterSpec) -> bool {
-    spec.pod_anti_affinity_type == "required" && spec.topology_key != HOSTNAME_LABEL
+    spec.pod_anti_affinity_type != "preferred" && spec.topology_key != HOSTNAME_LABEL
 }
 
 fn all_have_zones(spec: &StorageClusterSpec, kube_nodes: &[Labels]) -> bool {

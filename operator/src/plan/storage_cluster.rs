@@ -18,6 +18,7 @@ use super::{
     replacement::{self, REPLACING, StrandedPod},
     resize::{self, ADDING, COPYING, REMOVING, ResizeStep},
     rollout::{self, RolloutStep},
+    spread::{self, Spread},
     tls,
 };
 use crate::{
@@ -173,6 +174,8 @@ pub struct StorageObservation {
     pub class_trouble: Option<String>,
     /// Advice if there are fewer zones than racks. Read only while a pod of a new cluster is not scheduled.
     pub zone_shortage: Option<String>,
+    /// What `podAntiAffinityType: auto` means for this cluster.
+    pub spread: Option<Spread>,
     /// Why the API server refuses to create pods, by their names.
     pub refused: BTreeMap<String, String>,
     /// The pods whose volumes may never come back. Read only while a pod is not scheduled.
@@ -329,7 +332,11 @@ fn explain_refusal(observed: &StorageObservation, health: &mut Health) {
     {
         health.append(&format!("; {pod}: {refusal}"));
     }
-    if let Some(advice) = observed.zone_shortage.as_ref().filter(|_| !observed.has_served) {
+    let spec = &observed.object.spec;
+    let needs_zones = !observed.has_served && !spread::is_relaxed(spec, observed.spread);
+    let of_zones = observed.zone_shortage.as_deref().filter(|_| needs_zones);
+    for advice in of_zones.into_iter().chain(spread::advice(spec, observed.spread, &observed.pods))
+    {
         health.append(&format!("; {advice}"));
     }
 }
@@ -551,6 +558,7 @@ pub(super) fn status(
         conditions: store::backups_degraded(observed)
             .into_iter()
             .chain(encryption::condition(observed))
+            .chain(observed.spread.and_then(Spread::condition))
             .collect(),
         tls: tls::stage(&observed.object)
             .map(|stage| tls::status(stage, &StorageNames::of(&observed.object))),

@@ -27,6 +27,8 @@ struct State {
     version: u64,
     /// Writes to paths that contain the first text are refused with the second.
     refusal: Option<(String, String)>,
+    /// Every request for this path fails with this status.
+    broken: Option<(String, StatusCode)>,
 }
 
 impl FakeApi {
@@ -85,6 +87,11 @@ impl FakeApi {
         self.state.lock().refusal = refusal;
     }
 
+    /// Fails every request for one path, also reads; `None` ends that.
+    pub(crate) fn fail(&self, broken: Option<(&str, StatusCode)>) {
+        self.state.lock().broken = broken.map(|(path, status)| (path.to_owned(), status));
+    }
+
     /// The writes since the last call, without Events.
     pub(crate) fn take_writes(&self) -> Vec<String> {
         std::mem::take(&mut self.state.lock().writes)
@@ -107,7 +114,11 @@ impl FakeApi {
         let body: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
         let path = parts.uri.path().to_owned();
         let query = parts.uri.query().unwrap_or_default().to_owned();
-        let (status, answer) = self.state.lock().handle(&parts.method, &path, &query, &body);
+        let broken = self.state.lock().broken.clone().filter(|(broken, _)| *broken == path);
+        let (status, answer) = match broken {
+            Some((_, status)) => failure(status, status.canonical_reason().unwrap()),
+            None => self.state.lock().handle(&parts.method, &path, &query, &body),
+        };
         Response::builder()
             .status(status)
             .header("content-type", "application/json")

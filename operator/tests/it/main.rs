@@ -27,5 +27,6 @@ mod resizes;
 mod restores;
 mod scenarios;
 mod security;
+mod spread;
 mod workers;
 mod world;

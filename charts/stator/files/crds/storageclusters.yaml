@@ -487,10 +487,11 @@ spec:
                 default: required
                 description: |-
                   `required`: a pod waits until it can run apart from the other racks. `preferred`: racks may share a zone or a Kubernetes node,
-                  for small clusters.
+                  for small clusters. `auto`: `preferred` if Kubernetes has exactly one node when the cluster is created, otherwise `required`.
                 enum:
                 - required
                 - preferred
+                - auto
                 type: string
               podLabels:
                 additionalProperties:

@@ -1,6 +1,10 @@
 //! What a cluster has already, and keeps although its spec may ask for something else.
 
-use crate::{crd::storage_cluster::Rack, plan::placement::Placement, size::Size};
+use crate::{
+    crd::storage_cluster::Rack,
+    plan::{placement::Placement, spread::Spread},
+    size::Size,
+};
 
 /// Decides the parts of the StatefulSets that do not simply follow the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +22,8 @@ pub struct Standing {
     pub omits_replication_port: bool,
     /// `None`: the pods of a rack only prefer to share a zone.
     pub placement: Option<Placement>,
+    /// What `podAntiAffinityType: auto` means here. `None` with any other value.
+    pub spread: Option<Spread>,
 }
 
 /// The parts of a rack's StatefulSet that matter here.
@@ -84,6 +90,7 @@ impl Standing {
             omits_replication_port,
             omits_disposable_volumes,
             placement: None,
+            spread: None,
         }
     }
 

@@ -73,6 +73,7 @@ pub(crate) fn observation(world: World) -> StorageObservation {
         pods: world.pods,
         class_trouble: None,
         zone_shortage: None,
+        spread: None,
         refused: BTreeMap::new(),
         stranded: Vec::new(),
         lost_kube_nodes: Vec::new(),

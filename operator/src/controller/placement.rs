@@ -1,0 +1,69 @@
+//! Finds out where the pods of a storage cluster may run.
+
+use k8s_openapi::api::core::v1::ConfigMap;
+
+use super::{Context, ReconcileError};
+use crate::{
+    children::storage::SPREAD,
+    crd::StorageCluster,
+    names::StorageNames,
+    observe,
+    plan::{
+        placement::Placement,
+        spread::{AUTO, Spread},
+    },
+};
+
+/// How far a cluster has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Age {
+    /// It has neither StatefulSets nor volumes, so any record is that of a former cluster.
+    New,
+    /// It has them, and has never served.
+    Unformed,
+    Formed,
+}
+
+/// Reads the decisions about the cluster's pods, or makes them. The caller records them before it creates a pod.
+pub(super) async fn decide(
+    cluster: &StorageCluster,
+    age: Age,
+    context: &Context,
+) -> Result<(Option<Placement>, Option<Spread>), ReconcileError> {
+    let (spec, names, kubernetes) = (&cluster.spec, StorageNames::of(cluster), &context.kubernetes);
+    let is_auto = spec.pod_anti_affinity_type == AUTO;
+    let kube_nodes = async || match observe::kube_node_labels(kubernetes).await {
+        result if is_auto => unless_forbidden(result),
+        result => result.map(Some),
+    };
+    let (placement, spread) = if age == Age::New {
+        let found = kube_nodes().await?;
+        let spread = is_auto.then(|| Spread::choose(found.as_ref().map(Vec::len)));
+        (Placement::choose(spec, &found.unwrap_or_default()), spread)
+    } else {
+        let mut spread = None;
+        if is_auto {
+            spread = recorded(&names, context).await?.or_else(|| Spread::reported(cluster));
+            if spread.is_none() && age == Age::Unformed {
+                spread = Some(Spread::choose(kube_nodes().await?.as_ref().map(Vec::len)));
+            }
+        }
+        let stored = observe::placement(kubernetes, &names).await?;
+        (stored.and_then(|placement| placement.retain(spec)), spread)
+    };
+    Ok((placement.filter(|_| spread != Some(Spread::OneKubeNode)), spread))
+}
+
+/// `None` if the operator lacks the right to read this.
+pub(super) fn unless_forbidden<T>(result: kube::Result<T>) -> kube::Result<Option<T>> {
+    match result {
+        Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+async fn recorded(names: &StorageNames, context: &Context) -> kube::Result<Option<Spread>> {
+    let maps = context.kubernetes.namespaced::<ConfigMap>(&names.namespace);
+    let map = maps.get_opt(&names.storage()).await?;
+    Ok(map.and_then(|map| serde_json::from_str(map.data?.get(SPREAD)?).ok()))
+}
