@@ -11,6 +11,7 @@ pub mod dax_cluster;
 pub mod deletion;
 pub mod encryption;
 pub mod fence;
+pub mod founding;
 pub mod global_table;
 pub mod hibernation;
 pub mod kube_nodes;

@@ -122,8 +122,8 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]
-  # Rolling updates evict outdated pods one at a time, and delete those that do not run. A fence deletes the pod of its node, and takes
-  # its scheduling gate off the other pods of the rack.
+  # Rolling updates evict outdated pods one at a time, and delete those that do not run or whose cluster has never formed.
+  # A fence deletes the pod of its node, and takes its scheduling gate off the other pods of the rack.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch, delete]

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::apps::v1::StatefulSet;
+use futures::future::join_all;
+use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
@@ -31,6 +32,7 @@ use crate::{
         EventDraft, Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
         encryption::{has_begun, known},
+        founding::FoundingView,
         placement::zone_shortage,
         storage_cluster::{
             ClusterView, PodView, ReturningCluster, StatefulSetView, StorageObservation,
@@ -124,6 +126,9 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     observed.store_trouble = store_trouble;
     observed.has_served = served.is_some();
     observed.spread = standing.spread;
+    if !observed.has_served && !has_formed(cluster) {
+        observed.founding = Box::pin(founding(cluster, &observed.pods, &keys, context)).await?;
+    }
     if let Some(restore) =
         cluster.spec.restore.as_ref().filter(|_| was_restored(cluster, served.as_ref()))
     {
@@ -192,6 +197,7 @@ async fn observe(
         cluster: view,
         outsiders,
         has_served: false,
+        founding: FoundingView::default(),
         class_trouble: wrong_class,
         zone_shortage: shortage,
         spread: None,
@@ -203,6 +209,29 @@ async fn observe(
         pods,
         object: cluster.clone(),
         now: context.now(),
+    })
+}
+
+/// Asks every running pod, because a node that is still starting does not know whether the others have formed a cluster.
+async fn founding(
+    cluster: &StorageCluster,
+    pods: &[PodView],
+    keys: &Keys,
+    context: &Context,
+) -> Result<FoundingView, ReconcileError> {
+    let names = StorageNames::of(cluster);
+    let answers = pods.iter().filter(|pod| pod.is_running).map(|pod| async move {
+        let view = admin(cluster, &pod.name, keys, context).cluster().await.ok()?;
+        Some((pod.name.clone(), view.cluster_id))
+    });
+    let cluster_ids = join_all(answers).await.into_iter().flatten().collect();
+    let selector = format!("{STORAGE_CLUSTER_LABEL}={}", names.cluster);
+    let live: Vec<Pod> = context.kubernetes.list(&names.namespace, Some(&selector)).await?;
+    let created = |pod: Pod| Some((pod.metadata.name?, pod.metadata.creation_timestamp?.0));
+    Ok(FoundingView {
+        cluster_ids,
+        pods_created: live.into_iter().filter_map(created).collect(),
+        volumes: absence::volumes(&names, context).await?,
     })
 }
 

@@ -43,8 +43,7 @@ impl Placement {
 
 /// Advice for a Kubernetes cluster with fewer zones than racks.
 ///
-/// Editing the spec is not enough: running pods keep their anti-affinity, and while one restarts, a pending pod can take the only kube
-/// node that reaches its volume.
+/// Editing the spec is not enough: while a running pod restarts, a pending pod can take the only kube node that reaches its volume.
 pub fn zone_shortage(spec: &StorageClusterSpec, kube_nodes: &[Labels]) -> Option<String> {
     let (racks, zones) = (spec.racks.len(), zones(spec, kube_nodes).len());
     let is_short = (1..racks).contains(&zones) && all_have_zones(spec, kube_nodes);

@@ -101,7 +101,7 @@ fn next(outdated: &[&PodView], cluster: &ClusterView) -> RolloutStep {
     RolloutStep::EvictPod { pod: pod.name.clone(), uid: pod.uid.clone() }
 }
 
-fn delete(pod: &PodView) -> RolloutStep {
+pub(super) fn delete(pod: &PodView) -> RolloutStep {
     RolloutStep::DeletePod { pod: pod.name.clone(), uid: pod.uid.clone() }
 }
 

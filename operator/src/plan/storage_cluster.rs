@@ -12,6 +12,7 @@ use super::{
     budget::{self, Budget, Excused},
     encryption::{self, EncryptionView},
     fence::{self, FenceStep},
+    founding::{self, FoundingView},
     hibernation::{self, WAKING},
     kube_nodes,
     progress::{self, ROLLING_UPDATE, STARTING},
@@ -188,6 +189,8 @@ pub struct StorageObservation {
     pub cluster: Result<ClusterView, String>,
     /// Whether the volumes have served before, perhaps for an object that was deleted since.
     pub has_served: bool,
+    /// Read only until the cluster has formed.
+    pub founding: FoundingView,
     /// What the pods say of themselves that run and are no members of the cluster.
     pub outsiders: Vec<NodeView>,
     /// The time of the observation.
@@ -248,8 +251,10 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
     let cluster = counted.cluster.as_ref().map_err(String::as_str);
     let (leaving, fences) = (resize::leaving(observed), fence::plan(observed));
     let excused = Excused { leaving: leaving.as_deref(), fenced: &fences.nodes };
-    let mut rollout =
-        rollout::plan(&counted.sets, &counted.pods, &counted.present, excused, cluster);
+    let correction = founding::step(observed).filter(|_| fences.nodes.is_empty());
+    let mut rollout = correction.clone().unwrap_or_else(|| {
+        rollout::plan(&counted.sets, &counted.pods, &counted.present, excused, cluster)
+    });
     if let Some(step) = &fences.step {
         rollout = RolloutStep::Wait(format!("the fence of pod {} is being changed", step.pod));
     }
@@ -302,6 +307,9 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         _ => health,
     };
     explain_refusal(observed, &mut health);
+    if let Some(RolloutStep::Wait(doubt)) = &correction {
+        health.append(&format!("; {doubt}"));
+    }
     let again = (health != Health::Synced || budget.obstacle.is_some()).then_some(SOON);
     let fence = fences.step;
     StoragePlan { status, rollout, budget, fence, health, restore, replace, resize, again }
@@ -387,7 +395,7 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     if let Some(health) = first_things {
         return health;
     }
-    if *rollout != RolloutStep::Done {
+    if *rollout != RolloutStep::Done && (bootstrapped_before || !cluster.cluster_id.is_empty()) {
         let message = match rollout {
             RolloutStep::Wait(why) => format!("rolling update: {why}"),
             RolloutStep::DrainLeaders { pod } => {

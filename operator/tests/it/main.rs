@@ -18,6 +18,7 @@ mod fake_iam;
 mod fake_replication;
 mod fake_state;
 mod fences;
+mod founding;
 mod global_tables;
 mod hibernation;
 mod leaders;

@@ -79,6 +79,7 @@ pub(crate) fn observation(world: World) -> StorageObservation {
         lost_kube_nodes: Vec::new(),
         store_trouble: None,
         has_served: false,
+        founding: FoundingView::default(),
         outsiders: Vec::new(),
         cluster: world.cluster,
         now: Timestamp::UNIX_EPOCH,
