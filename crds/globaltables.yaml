@@ -68,7 +68,9 @@ spec:
                 description: Fields that ACK does not have.
                 properties:
                   localRegions:
-                    description: Regions that run in this namespace. If one has no `StorageCluster`, the operator creates one with the Region's name.
+                    description: |-
+                      Regions that run in this namespace. If one has no `StorageCluster`, the operator creates one with the Region's name.
+                      If one has no `Table`, it gets one from `table`, or else a copy of yours.
                     items:
                       type: string
                     maxItems: 50
@@ -77,7 +79,9 @@ spec:
                     description: Allows joining tables that both have items. For each key, the later write wins.
                     type: boolean
                   table:
-                    description: 'The spec of the `Table` that the operator writes for each local replica. Absent: your own `Table` declares the table.'
+                    description: |-
+                      The spec of the `Table` that the operator writes for each local replica that has none of yours. Absent: your own `Table`
+                      declares the table.
                     properties:
                       attributeDefinitions:
                         description: The attributes of all keys, with their types.

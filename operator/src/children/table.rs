@@ -1,4 +1,4 @@
-//! The `Table` of a `GlobalTable` that carries the table's spec.
+//! The `Table` that a `GlobalTable` writes for a local replica.
 
 use serde_json::json;
 

@@ -113,6 +113,14 @@ impl<'a> Pass<'a> {
         for replica in &local {
             health = health.worse(Box::pin(self.replicate(replica, &wanted)).await?);
         }
+        let is_remote = |region: &&String| local.iter().all(|replica| replica.region != **region);
+        if let Some(remote) = wanted.regions.iter().find(is_remote)
+            && health.words().0 == "WaitingForPeer"
+        {
+            health.append(&format!(
+                "; if {remote} has no cluster elsewhere, add it to spec.stator.localRegions to run it in this namespace"
+            ));
+        }
         for known in &self.replicas {
             if local.iter().all(|replica| replica.region != known.region_name) {
                 health = health.worse(self.observed.no_replica(&known.region_name));
@@ -161,10 +169,10 @@ impl<'a> Pass<'a> {
         Ok(replicator.converge(&wanted, status).await?.worse(health))
     }
 
-    /// Writes the `Table` of `spec.stator.table`, and a missing cluster of `spec.stator.localRegions`.
+    /// Writes the `Table` unless it is the user's, and a missing cluster of `spec.stator.localRegions`.
     async fn write_objects(&self, replica: &LocalReplica) -> Result<Written, ReconcileError> {
         let (object, context) = (&self.observed.object, self.context);
-        let Some(spec) = object.spec.table() else {
+        let Some(spec) = self.observed.table_spec(replica) else {
             return Ok(Written::Unchanged);
         };
         let namespace = object.namespace().unwrap_or_default();
@@ -184,7 +192,7 @@ impl<'a> Pass<'a> {
                 context.kubernetes.create_if_missing(&cluster).await?;
             }
         }
-        let child = children::table::table(spec, replica, &namespace);
+        let child = children::table::table(&spec, replica, &namespace);
         Ok(context.kubernetes.converge(&child).await?.1)
     }
 

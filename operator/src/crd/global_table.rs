@@ -65,10 +65,12 @@ impl GlobalTableSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GlobalTableStator {
-    /// The spec of the `Table` that the operator writes for each local replica. Absent: your own `Table` declares the table.
+    /// The spec of the `Table` that the operator writes for each local replica that has none of yours. Absent: your own `Table`
+    /// declares the table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<TableSpec>,
     /// Regions that run in this namespace. If one has no `StorageCluster`, the operator creates one with the Region's name.
+    /// If one has no `Table`, it gets one from `table`, or else a copy of yours.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50))]
     pub local_regions: Vec<String>,

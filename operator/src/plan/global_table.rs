@@ -12,13 +12,18 @@ use super::{
     replication::{Wanted, holders, region_names},
     table::is_read_only,
 };
-use crate::crd::{
-    GlobalTable, StorageCluster, Table,
-    condition::{self, AckResourceMetadata, Condition},
-    global_table::{GlobalTableStatorStatus, GlobalTableStatus},
-    replication::LocalReplicaStatus,
-    security::Encryption,
-    table::DEFAULT_STORAGE_CLUSTER,
+use crate::{
+    children::MANAGED_BY,
+    crd::{
+        GlobalTable, StorageCluster, Table, TableSpec,
+        condition::{self, AckResourceMetadata, Condition},
+        global_table::{GlobalTableStatorStatus, GlobalTableStatus},
+        replication::LocalReplicaStatus,
+        security::Encryption,
+        table::DEFAULT_STORAGE_CLUSTER,
+    },
+    diff::APPLIED_HASH,
+    names::FIELD_MANAGER,
 };
 
 /// Holds the object until its local replicas are detached.
@@ -65,14 +70,9 @@ impl GlobalObservation {
 
     /// The settings of an encrypted local replica. A new cluster takes them, so that it stores no plain copy.
     pub fn encryption(&self) -> Option<&Encryption> {
-        let group = &self.object.spec.replication_group;
         self.clusters
             .iter()
-            .filter(|cluster| {
-                group
-                    .iter()
-                    .any(|replica| replica.region_name.as_ref() == Some(&cluster.spec.region))
-            })
+            .filter(|cluster| self.lists(&cluster.spec.region))
             .find_map(|cluster| cluster.spec.encryption.as_ref())
     }
 
@@ -111,10 +111,10 @@ impl GlobalObservation {
 
     fn violation(&self, regions: &[String]) -> Option<&'static str> {
         let spec = &self.object.spec;
-        let Some(table) = spec.table() else {
-            return (!spec.local_regions().is_empty())
-                .then_some("localRegions: needs spec.stator.table");
-        };
+        if spec.local_regions().iter().any(|region| !regions.contains(region)) {
+            return Some("localRegions: each must be in spec.replicationGroup");
+        }
+        let table = spec.table()?;
         let names_cluster =
             table.stator.as_ref().is_some_and(|stator| stator.storage_cluster.is_some());
         let rules = [
@@ -125,10 +125,6 @@ impl GlobalObservation {
             (table.table_replicas.is_some(), "table.tableReplicas: use spec.replicationGroup"),
             (table.merges(), "table.stator.merge: use spec.stator.merge"),
             (names_cluster, "table.stator.storageCluster: the Region selects the cluster"),
-            (
-                spec.local_regions().iter().any(|region| !regions.contains(region)),
-                "localRegions: each must be in spec.replicationGroup",
-            ),
         ];
         rules.into_iter().find_map(|(is_broken, problem)| is_broken.then_some(problem))
     }
@@ -137,6 +133,9 @@ impl GlobalObservation {
     ///
     /// There is no local replica, or a Region is ambiguous.
     pub fn local_replicas(&self, regions: &[String]) -> Result<Vec<LocalReplica>, Health> {
+        if let Some(health) = self.awaited_table() {
+            return Err(health);
+        }
         let mut replicas = Vec::new();
         for region in regions {
             let found = self.candidates(region);
@@ -178,41 +177,131 @@ impl GlobalObservation {
         Ok(replicas)
     }
 
-    /// Returns the health of a global table that has no local replica in `region`, with advice on what to create.
+    /// The health of a new object while one of the user's Tables has no cluster yet. Its Region is unknown, and must not get a second one.
+    fn awaited_table(&self) -> Option<Health> {
+        let known = self.object.status.as_ref().and_then(|status| status.stator.as_ref());
+        if known.is_some_and(|known| !known.replicas.is_empty()) {
+            return None;
+        }
+        let table =
+            self.own_tables().find(|table| self.cluster(table.spec.storage_cluster()).is_none())?;
+        let message = format!(
+            "Table {} waits for StorageCluster {}",
+            table.name_any(),
+            table.spec.storage_cluster()
+        );
+        let waiting = Health::Progressing { available: false, reason: "WaitingForTable", message };
+        Some(waiting.worse(self.table_health(&table.name_any())))
+    }
+
+    /// Returns the health of a global table that has no local replica in `region`, with the cause and what to do.
     pub fn no_replica(&self, region: &str) -> Health {
-        let message = match self.object.spec.table() {
-            Some(_) => format!(
+        let spec = &self.object.spec;
+        let elsewhere = self.own_tables().find_map(|table| {
+            let cluster = self.cluster(table.spec.storage_cluster())?;
+            (!self.lists(&cluster.spec.region)).then_some((table, cluster))
+        });
+        let message = match (elsewhere, spec.table()) {
+            (Some((table, cluster)), _) => format!(
+                "the StorageCluster {} of Table {} is in {home}, which cannot change; add {home} to spec.replicationGroup",
+                cluster.name_any(),
+                table.name_any(),
+                home = cluster.spec.region
+            ),
+            (None, Some(_)) => format!(
                 "no StorageCluster of this namespace is in {region}; create one, or set spec.stator.localRegions"
             ),
-            None => format!(
+            (None, None) => format!(
                 "no Table of this namespace declares {} in {region}; create one, or set spec.stator.table",
-                self.object.spec.global_table_name
+                spec.global_table_name
             ),
         };
         Health::Recoverable { available: false, reason: "NoLocalReplica", message }
     }
 
+    /// The spec that the operator writes into the `Table` of `replica`. `None` if that is the user's to edit.
+    pub fn table_spec(&self, replica: &LocalReplica) -> Option<TableSpec> {
+        let spec = &self.object.spec;
+        if self.own_tables().any(|table| table.name_any() == replica.table) {
+            return None;
+        }
+        if let Some(table) = spec.table() {
+            return Some(table.clone());
+        }
+        let original = self.original()?;
+        let is_copy =
+            spec.local_regions().contains(&replica.region) && original.name_any() != replica.table;
+        is_copy.then(|| {
+            let mut copy = original.spec.clone();
+            // A replica gets its items by replication, and the `GlobalTable` manages that.
+            let stator = copy.stator.get_or_insert_default();
+            (copy.table_replicas, stator.restore, stator.merge) = (None, None, None);
+            copy
+        })
+    }
+
+    /// The `Table` that `localRegions` copies without `spec.stator.table`: the oldest in the listed Regions, and the user's if there is one.
+    fn original(&self) -> Option<&Table> {
+        let in_group = self.tables.iter().filter(|table| {
+            let cluster = self.cluster(table.spec.storage_cluster());
+            table.spec.table_name == self.object.spec.global_table_name
+                && cluster.is_some_and(|cluster| self.lists(&cluster.spec.region))
+        });
+        in_group
+            .min_by_key(|table| (self.has_written(table), creation_order(&table.metadata)))
+            // These would never join.
+            .filter(|table| !table.spec.lists_replicas() && !is_read_only(*table))
+    }
+
+    /// The `Table` objects of this table that the operator has not written for this object.
+    fn own_tables(&self) -> impl Iterator<Item = &Table> {
+        let name = &self.object.spec.global_table_name;
+        self.tables
+            .iter()
+            .filter(|table| table.spec.table_name == *name && !self.has_written(table))
+    }
+
+    fn has_written(&self, table: &Table) -> bool {
+        let is_marked = table.labels().get(MANAGED_BY).is_some_and(|by| by == FIELD_MANAGER)
+            || table.annotations().contains_key(APPLIED_HASH);
+        let cluster = self.cluster(table.spec.storage_cluster());
+        let is_named = |cluster: &StorageCluster| {
+            self.generated(&cluster.spec.region, "").table == table.name_any()
+        };
+        is_marked && cluster.is_none_or(is_named)
+    }
+
+    fn lists(&self, region: &str) -> bool {
+        let group = &self.object.spec.replication_group;
+        group.iter().any(|replica| replica.region_name.as_deref() == Some(region))
+    }
+
+    /// Existing tables come first: a second `Table` for the same table would only conflict.
     fn candidates(&self, region: &str) -> Vec<LocalReplica> {
         let spec = &self.object.spec;
-        if spec.table().is_none() {
-            let found = holders(&spec.global_table_name, region, &self.clusters, &self.tables);
-            return found
-                .into_iter()
-                .map(|(cluster, table)| LocalReplica {
-                    region: region.to_owned(),
-                    cluster: cluster.name_any(),
-                    table: table.name_any(),
-                })
-                .collect();
-        }
         let in_new_cluster = self.generated(region, region);
+        let mut found = holders(&spec.global_table_name, region, &self.clusters, &self.tables);
+        let written = self.table(&in_new_cluster.table).filter(|_| spec.table().is_some());
+        if let Some(written) = written {
+            found.retain(|(cluster, _)| cluster.name_any() == written.spec.storage_cluster());
+        }
+        let is_local = spec.local_regions().contains(&in_new_cluster.region);
+        let may_write = spec.table().is_some() || (is_local && self.original().is_some());
+        if !found.is_empty() || !may_write {
+            let replica = |(cluster, table): (&StorageCluster, &Table)| LocalReplica {
+                region: region.to_owned(),
+                cluster: cluster.name_any(),
+                table: table.name_any(),
+            };
+            return found.into_iter().map(replica).collect();
+        }
         if let Some(table) = self.table(&in_new_cluster.table) {
             return vec![self.generated(region, table.spec.storage_cluster())];
         }
         let clusters = self.clusters.iter().filter(|cluster| cluster.spec.region == region);
         let mut found: Vec<_> =
             clusters.map(|cluster| self.generated(region, &cluster.name_any())).collect();
-        if found.is_empty() && spec.local_regions().contains(&in_new_cluster.region) {
+        if found.is_empty() && is_local {
             found.push(in_new_cluster);
         }
         found

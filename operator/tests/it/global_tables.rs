@@ -189,3 +189,91 @@ async fn a_new_region_is_encrypted_like_its_peer_and_keeps_its_grants_when_it_le
     let left = world.api.get(&format!("{TABLE}-paris-1")).unwrap();
     assert_eq!(left["spec"]["stator"]["access"], table["stator"]["access"]);
 }
+
+/// The README's `GlobalTable`.
+fn readme_spec() -> Value {
+    let blocks = include_str!("../../../README.md").split("```yaml").skip(1);
+    let mut blocks = blocks.filter_map(|block| block.split("```").next());
+    let manifest = blocks.find(|block| block.contains("kind: GlobalTable")).unwrap();
+    serde_yaml_ng::from_str::<Value>(manifest).unwrap()["spec"].clone()
+}
+
+async fn start_paris(world: &World) {
+    let cluster = world.api.get(&STORAGE.replace("default", "paris-1")).unwrap();
+    let cluster: StorageCluster = serde_json::from_value(cluster).unwrap();
+    let pods = ["a", "b", "c"].map(|rack| format!("paris-1-storage-{rack}-0"));
+    world.database.form(&pods.each_ref().map(String::as_str));
+    for _ in 0..3 {
+        Box::pin(reconcile_storage_cluster(&cluster, &world.context)).await.unwrap();
+        world.kubernetes_catches_up();
+    }
+}
+
+#[tokio::test]
+async fn the_readme_extends_an_existing_table_and_its_deletion_keeps_both() {
+    let world = World::new();
+    world.bring_up().await;
+    let own = world.api.get(TABLE).unwrap()["spec"].clone();
+    world.apply(GLOBAL, "GlobalTable", readme_spec());
+    settle(&world).await;
+    assert_eq!(world.ready(GLOBAL).0, "WaitingForTable", "{}", world.ready(GLOBAL).1);
+    start_paris(&world).await;
+    settle(&world).await;
+    assert_eq!(world.ready(GLOBAL).0, "Synced", "{}", world.ready(GLOBAL).1);
+    let copy = format!("{TABLE}-paris-1");
+    assert_eq!(world.api.paths("/tables/"), [TABLE, &copy]);
+    assert_eq!(world.api.get(TABLE).unwrap()["spec"], own);
+    world.api.take_writes();
+    settle(&world).await;
+    assert_eq!(world.api.take_writes(), [""; 0]);
+
+    let tags = json!([{"key": "team", "value": "shop"}]);
+    let restore = json!({"backup": "first"});
+    world.api.change(TABLE, json!({"spec": {"tags": tags, "stator": {"restore": restore}}}));
+    settle(&world).await;
+    let spec = world.api.get(&copy).unwrap()["spec"].clone();
+    assert_eq!((&spec["tags"], &spec["stator"]), (&tags, &json!({"storageCluster": "paris-1"})));
+
+    world.api.change(GLOBAL, json!({"metadata": {"deletionTimestamp": "2026-01-02T00:00:00Z"}}));
+    settle(&world).await;
+    assert_eq!((world.api.get(GLOBAL), world.deleted()), (None, Vec::new()));
+    assert!(world.api.get(&copy).unwrap()["metadata"].get("ownerReferences").is_none());
+}
+
+/// The operator once wrote a second `Table`, which ended in `TableNameConflict`.
+#[tokio::test]
+async fn an_existing_table_takes_precedence_over_the_spec_in_the_global_table() {
+    let world = World::new();
+    world.bring_up().await;
+    let table = world.api.get(TABLE).unwrap()["spec"].clone();
+    let stator = json!({"table": table, "localRegions": [HOME, "paris-1"]});
+    world.apply(GLOBAL, "GlobalTable", json!({"globalTableName": "orders", "stator": stator}));
+    set_group(&world, &[HOME, "paris-1"]).await;
+    assert_eq!(world.api.paths("/tables/"), [TABLE, &format!("{TABLE}-paris-1")]);
+}
+
+#[tokio::test]
+async fn messages_name_the_region_of_the_table_and_the_way_to_a_local_peer() {
+    let world = one_side().await;
+    assert!(world.ready(GLOBAL).1.contains("localRegions"), "{}", world.ready(GLOBAL).1);
+
+    let world = World::new();
+    world.bring_up().await;
+    let stator = json!({"localRegions": ["paris-1"]});
+    world.apply(GLOBAL, "GlobalTable", json!({"globalTableName": "orders", "stator": stator}));
+    set_group(&world, &["berlin-1", "paris-1"]).await;
+    let (reason, message) = world.ready(GLOBAL);
+    assert_eq!(reason, "NoLocalReplica", "{message}");
+    assert!(message.contains("is in us-east-1, which cannot change"), "{message}");
+    assert_eq!(world.api.paths("/storageclusters/"), [STORAGE]);
+}
+
+#[tokio::test]
+async fn a_global_table_waits_for_the_cluster_of_a_table_that_came_with_it() {
+    let world = World::new();
+    world.apply_orders();
+    world.apply(GLOBAL, "GlobalTable", readme_spec());
+    settle(&world).await;
+    assert_eq!(world.ready(GLOBAL).0, "WaitingForTable", "{}", world.ready(GLOBAL).1);
+    assert_eq!(world.api.paths("/storageclusters/"), [""; 0]);
+}

@@ -81,3 +81,24 @@ fn contradictory_manifests_are_refused() {
     observed.object.spec.global_table_name = "other".to_owned();
     check(&observed, "InvalidSpec");
 }
+
+#[test]
+fn a_local_region_gets_a_copy_only_of_a_table_that_can_join() {
+    let mut observed = example(&[("default", "berlin-1")]);
+    let stator = observed.object.spec.stator.as_mut().unwrap();
+    (stator.table, stator.local_regions) = (None, vec!["paris-1".to_owned()]);
+    check(&observed, "NoLocalReplica");
+    observed.tables.push(Table::new("mine", orders()));
+    check(&observed, "default/mine paris-1/orders-paris-1");
+    observed.tables[0].spec.table_replicas = Some(vec![TableReplica::default()]);
+    check(&observed, "default/mine");
+}
+
+#[test]
+fn a_table_of_the_user_is_never_written_whatever_its_name() {
+    let mut observed = example(&[("default", "berlin-1")]);
+    let replica = observed.generated("berlin-1", "default");
+    assert!(observed.table_spec(&replica).is_some());
+    observed.tables.push(Table::new(&replica.table, orders()));
+    assert_eq!(observed.table_spec(&replica), None);
+}
