@@ -67,6 +67,8 @@ webhook:
   # Give each pod with the annotation `stator.dev/dax-sidecar: NAME` a cache of its own, in front of the DaxCluster NAME.
   # Give each pod with `stator.dev/identity: NAME` a role in the StorageCluster NAME.
   enabled: true
+  # The port of the operator's pod that the API server calls. A private GKE cluster needs 10250, or a firewall rule.
+  port: 9443
 
 networkPolicies:
   # Protect storage nodes, cache nodes and the operator by NetworkPolicies.

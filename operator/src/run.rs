@@ -43,7 +43,6 @@ const GRACE: Duration = Duration::from_secs(5);
 const DEFAULTS_BYTES_MAX: u64 = 1024 * 1024;
 
 const OPS_PORT: u16 = 9092;
-const WEBHOOK_PORT: u16 = 9443;
 
 /// Flags of `operator run`.
 #[derive(Args, Clone, Debug)]
@@ -73,9 +72,12 @@ pub struct RunArgs {
     /// Address of the ops port: liveness, readiness, metrics, log filter. Default: port 9092 of all addresses.
     #[arg(long, env = "STATOR_OPS_LISTEN")]
     pub ops_listen: Option<SocketAddr>,
-    /// Address of the admission webhook, which the API server calls over TLS when a pod is created. Default: port 9443 of all addresses.
+    /// Address of the admission webhook, which the API server calls over TLS when a pod is created. Default: `--webhook-port` of all addresses.
     #[arg(long, env = "STATOR_WEBHOOK_LISTEN")]
     pub webhook_listen: Option<SocketAddr>,
+    /// Port of the admission webhook, unless `--webhook-listen` is set.
+    #[arg(long, env = "STATOR_WEBHOOK_PORT", default_value_t = 9443)]
+    pub webhook_port: u16,
     /// Name of the Service in front of the webhook. Without it the operator serves no webhook.
     #[arg(long, env = "STATOR_WEBHOOK_SERVICE")]
     pub webhook_service: Option<String>,
@@ -103,6 +105,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         resync_seconds,
         ops_listen,
         webhook_listen,
+        webhook_port,
         webhook_service,
         webhook_configuration,
         telemetry,
@@ -115,7 +118,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     defaults.worker_image = worker_image.unwrap_or(defaults.worker_image);
     defaults.pods.detect_ipv6(&pod_ips);
     let ops_listen = ops_listen.unwrap_or_else(|| defaults.pods.listen(OPS_PORT));
-    let webhook_listen = webhook_listen.unwrap_or_else(|| defaults.pods.listen(WEBHOOK_PORT));
+    let webhook_listen = webhook_listen.unwrap_or_else(|| defaults.pods.listen(webhook_port));
     tracing::info!(
         ?defaults_file, lease_name, namespace, ?pod_name, resync_seconds, %ops_listen,
         storage_node_image = defaults.storage_node_image, dax_proxy_image = defaults.dax_proxy_image,

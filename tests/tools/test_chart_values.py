@@ -27,3 +27,17 @@ def test_the_operator_chooses_the_processor_request_and_a_limit_does_not_raise_i
     assert request({}) is None
     assert request({"limits": {"cpu": 4}}) == "250m"
     assert request({"limits": {"cpu": 4}, "requests": {"cpu": 1}}) == 1
+
+
+def test_the_port_of_the_webhook_reaches_the_operator_and_its_policy() -> None:
+    for webhook, port in (({}, 9443), ({"port": None}, 9443), ({"port": 10250}, 10250)):
+        rendered = objects({"webhook": webhook})
+        container = rendered["Deployment"]["spec"]["template"]["spec"]["containers"][0]
+        assert {"name": "STATOR_WEBHOOK_PORT", "value": str(port)} in container["env"]
+        assert {"name": "webhook", "containerPort": port} in container["ports"]
+        assert [each["port"] for each in rendered["NetworkPolicy"]["spec"]["ingress"][0]["ports"]] == [9092, port]
+
+
+def test_a_port_that_the_webhook_cannot_have_is_refused() -> None:
+    for port in (443, 9092, 65536):
+        assert "port" in helm_template({"webhook": {"port": port}}).stderr

@@ -38,6 +38,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- if eq (default "local" .Values.images.registry | trimSuffix "/") "local" }}true{{ end -}}
 {{- end -}}
 
+{{/* `helm upgrade --reuse-values` may bring values without it. */}}
+{{- define "stator.webhookPort" -}}
+{{- .Values.webhook.port | default 9443 | int -}}
+{{- end -}}
+
 {{- define "stator.pullSecrets" -}}
 {{- $secrets := list -}}
 {{- range .Values.images.pullSecrets -}}

@@ -65,6 +65,8 @@ spec:
             {{- if .Values.webhook.enabled }}
             - name: STATOR_WEBHOOK_SERVICE
               value: {{ include "stator.name" . }}-webhook
+            - name: STATOR_WEBHOOK_PORT
+              value: {{ include "stator.webhookPort" . | quote }}
             - name: STATOR_WEBHOOK_CONFIGURATION
               value: {{ include "stator.name" . }}
             {{- end }}
@@ -92,7 +94,7 @@ spec:
               containerPort: 9092
             {{- if .Values.webhook.enabled }}
             - name: webhook
-              containerPort: 9443
+              containerPort: {{ include "stator.webhookPort" . }}
             {{- end }}
           livenessProbe:
             httpGet: {path: /livez, port: ops}

@@ -14,7 +14,7 @@ spec:
         - port: 9092
           protocol: TCP
         {{- if .Values.webhook.enabled }}
-        - port: 9443
+        - port: {{ include "stator.webhookPort" . }}
           protocol: TCP
         {{- end }}
 {{- end }}
