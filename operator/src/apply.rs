@@ -201,6 +201,15 @@ impl Kubernetes {
         self.live(child).await.map(drop)
     }
 
+    /// The live object of a child, if it exists.
+    ///
+    /// # Errors
+    ///
+    /// Those of the API server, and [`ConvergeError::NotOurs`].
+    pub async fn read(&self, child: &Child) -> Result<Option<Value>, ConvergeError> {
+        Ok(self.live(child).await?.1)
+    }
+
     async fn live(
         &self,
         child: &Child,

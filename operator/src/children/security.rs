@@ -14,6 +14,11 @@ use crate::{
     plan::tls,
 };
 
+const CERTIFICATE: (&str, &str, &str) = ("cert-manager.io/v1", "Certificate", "certificates");
+
+/// The limit of X.509. cert-manager refuses a longer name.
+const COMMON_NAME_BYTES_MAX: usize = 64;
+
 /// Asks cert-manager for a Secret of the same name.
 pub fn certificate(
     issuer: &IssuerReference,
@@ -24,9 +29,33 @@ pub fn certificate(
 ) -> Child {
     // Issuers often allow only the names of their domain.
     let hosts: Vec<&String> = hosts.iter().filter(|host| host.contains(".svc")).collect();
-    let spec = json!({"spec": {"secretName": name, "dnsNames": hosts, "issuerRef": issuer}});
-    let kind = ("cert-manager.io/v1", "Certificate", "certificates");
-    Child::new(kind, namespace, name, owner, &labels("certificate", &[]), spec)
+    let mut spec = json!({"secretName": name, "dnsNames": hosts, "issuerRef": issuer});
+    // Vault and Venafi require one by default.
+    let fitting =
+        hosts.iter().filter(|host| !host.starts_with('*') && host.len() <= COMMON_NAME_BYTES_MAX);
+    if let Some(host) = fitting.min_by_key(|host| host.len()) {
+        extend(&mut spec, json!({"commonName": host}));
+    }
+    certificate_of(&spec, namespace, name, owner)
+}
+
+/// `wanted` without its common name, if the same issuer has issued `live` without one. A new name would make cert-manager ask again,
+/// and the issuer's policy may refuse it.
+pub fn as_issued(wanted: &Child, live: &Value) -> Child {
+    let mut spec = wanted.body.get("spec").cloned().unwrap_or_default();
+    let keeps = live.pointer("/status/revision").is_some()
+        && live.pointer("/spec/commonName").is_none()
+        && live.pointer("/spec/issuerRef/name") == spec.pointer("/issuerRef/name");
+    if let Some(spec) = spec.as_object_mut().filter(|_| keeps) {
+        spec.remove("commonName");
+    }
+    let owner = wanted.body.pointer("/metadata/ownerReferences/0");
+    certificate_of(&spec, &wanted.namespace, wanted.name.clone(), owner)
+}
+
+fn certificate_of(spec: &Value, namespace: &str, name: String, owner: Option<&Value>) -> Child {
+    let labels = labels("certificate", &[]);
+    Child::new(CERTIFICATE, namespace, name, owner, &labels, json!({"spec": spec}))
 }
 
 pub(super) fn add_to_storage(pod: &mut Value, cluster: &StorageCluster) {
@@ -118,4 +147,20 @@ fn mount(pod: &mut Value, name: &str, file: &str, mut volume: Value) {
         vec![json!({"name": name, "mountPath": folder, "readOnly": true})],
     );
     flag(pod, name, Some(&format!("{folder}/{file}")));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_common_name_has_at_most_64_characters() {
+        let issuer = serde_json::from_value(json!({"name": "vault"})).unwrap();
+        for (letters, length) in [(51, Some(64)), (52, None)] {
+            let names = StorageNames::new("default", &"n".repeat(letters));
+            let hosts = names.api_certificate_names("cluster.local");
+            let child = certificate(&issuer, &names.namespace, "c".to_owned(), &hosts, None);
+            assert_eq!(child.body["spec"]["commonName"].as_str().map(str::len), length);
+        }
+    }
 }

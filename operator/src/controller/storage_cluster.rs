@@ -40,7 +40,7 @@ use crate::{
             was_restored,
         },
         table::LATER,
-        tls::endpoint,
+        tls::{SECRET_NOT_USABLE, endpoint, without_certificate},
         volumes::class_trouble,
     },
     service::{AdminService, Endpoint, ServiceError},
@@ -103,11 +103,14 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         key_trouble.is_some() && applied.is_none() && known(cluster).is_some_and(has_begun);
     let tls_trouble = Box::pin(tls::converge(cluster, context))
         .await?
-        .map(|message| ("TlsSecretNotUsable", message));
+        .map(|message| (SECRET_NOT_USABLE, message));
     let hold = key_trouble.clone().map(|message| ("MasterKeyNotUsable", message)).or(tls_trouble);
     let trouble = hold.clone().or_else(|| Some(("BackupStoreNotUsable", store_trouble.clone()?)));
     if let Some((reason, message)) = trouble.filter(|_| is_new || is_key_unknown) {
-        let health = Health::Recoverable { available: false, reason, message };
+        let health = match reason {
+            SECRET_NOT_USABLE => without_certificate(cluster, message, context.now()),
+            _ => Health::Recoverable { available: false, reason, message },
+        };
         report(cluster, before, &health, context).await?;
         return Ok(context.again(Some(LATER)));
     }

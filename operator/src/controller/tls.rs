@@ -14,7 +14,7 @@ use crate::{
     children::{
         Child, owner,
         secrets::{Keys, is_ours, member, secret},
-        security::certificate,
+        security::{as_issued, certificate},
     },
     crd::{StorageCluster, security::ClientTls},
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
@@ -144,13 +144,29 @@ async fn source(
     Ok(Ok(wanted.secret))
 }
 
-/// Applies a `Certificate`. Returns why the API server refuses it.
+/// Applies a `Certificate`. Returns why the API server refuses it, or why cert-manager has not written its Secret.
 pub(super) async fn request(
     certificate: &Child,
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
-    match context.kubernetes.converge(certificate).await {
-        Ok(_) => Ok(None),
+    let kubernetes = &context.kubernetes;
+    let applied = async {
+        let live = kubernetes.read(certificate).await?.unwrap_or_default();
+        kubernetes.converge(&as_issued(certificate, &live)).await
+    };
+    match applied.await {
+        Ok((live, _)) => {
+            let Some(holdup) = tls::holdup(&live) else { return Ok(None) };
+            // While a renewal fails, the present certificate still serves.
+            let secrets = kubernetes.namespaced::<Secret>(&certificate.namespace);
+            let is_missing = secrets.get_opt(&certificate.name).await?.is_none();
+            Ok(is_missing.then(|| {
+                format!(
+                    "spec.tls.issuerRef: Certificate {} is not issued: {holdup}",
+                    certificate.name
+                )
+            }))
+        }
         Err(ConvergeError::Kubernetes(kube::Error::Api(status))) => Ok(Some(format!(
             "spec.tls.issuerRef needs a running cert-manager: {}",
             status.message.trim()

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use jiff::{SignedDuration, Timestamp};
 use rustls::{
     RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier as _},
@@ -13,9 +14,10 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
     sign::CertifiedKey,
 };
+use serde_json::Value;
 use stator_kit::tls::CertificateFacts;
 
-use super::storage_cluster::has_formed;
+use super::{Health, progress::STARTING, storage_cluster::has_formed};
 use crate::{
     crd::{
         StorageCluster,
@@ -26,6 +28,34 @@ use crate::{
 
 /// A kubelet updates a mounted Secret within about two minutes.
 pub const PROPAGATION: Duration = Duration::from_secs(300);
+
+/// So long a new cluster waits for cert-manager before it is `Degraded`.
+const ISSUING: SignedDuration = SignedDuration::from_mins(2);
+
+/// The reason while the certificate is missing or invalid.
+pub const SECRET_NOT_USABLE: &str = "TlsSecretNotUsable";
+
+/// Why cert-manager has not issued a `Certificate`, in its words. A failure is in `Issuing`; `Ready` then only says that there is no Secret.
+pub fn holdup(certificate: &Value) -> Option<String> {
+    let conditions = certificate.pointer("/status/conditions")?.as_array()?;
+    ["Issuing", "Ready"].into_iter().find_map(|kind| {
+        conditions.iter().find_map(|condition| {
+            let text = |field: &str| condition.get(field)?.as_str();
+            let is_it = text("type")? == kind && text("status")? == "False";
+            is_it.then_some(format!("{}: {}", text("reason")?, text("message")?))
+        })
+    })
+}
+
+/// The health of a cluster that has no pods yet, because it has no certificate.
+pub fn without_certificate(cluster: &StorageCluster, message: String, now: Timestamp) -> Health {
+    let has_issuer = cluster.spec.tls.as_ref().is_some_and(|tls| tls.issuer_ref.is_some());
+    let created = cluster.metadata.creation_timestamp.as_ref();
+    if has_issuer && created.is_some_and(|created| now.duration_since(created.0) < ISSUING) {
+        return Health::Progressing { available: false, reason: STARTING, message };
+    }
+    Health::Recoverable { available: false, reason: SECRET_NOT_USABLE, message }
+}
 
 /// What the spec asks for. `None` is plain text only.
 pub fn target(cluster: &StorageCluster) -> Option<TlsStage> {

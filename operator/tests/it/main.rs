@@ -21,6 +21,7 @@ mod fences;
 mod founding;
 mod global_tables;
 mod hibernation;
+mod issuers;
 mod leaders;
 mod platforms;
 mod replacements;
