@@ -1,5 +1,6 @@
 //! Decides how a `StorageCluster` stands, from its pods and from the state that the storage nodes report.
 
+mod patience;
 mod store;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -33,6 +34,7 @@ use crate::{
     size::Size,
 };
 
+use self::patience::RECOVERING;
 pub use self::store::{
     ReturningCluster, ReturningTable, accepted, due_restore, location, unfinished, was_restored,
 };
@@ -286,9 +288,10 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         ..status(observed, unwell)
     };
     let has_own_progress = |reason: &str| {
-        reason == REPLACING || (status.resize.is_some() && [REMOVING, COPYING].contains(&reason))
+        [REPLACING, RECOVERING].contains(&reason)
+            || (status.resize.is_some() && [REMOVING, COPYING].contains(&reason))
     };
-    let mut health = match &health {
+    let health = match &health {
         Health::Progressing { reason, .. } if has_own_progress(reason) => health,
         Health::Progressing { reason, .. } => {
             let done = |pod: &&PodView| {
@@ -306,6 +309,7 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         }
         _ => health,
     };
+    let mut health = patience::judge_outage(observed, health);
     explain_refusal(observed, &mut health);
     if let Some(RolloutStep::Wait(doubt)) = &correction {
         health.append(&format!("; {doubt}"));
@@ -371,15 +375,7 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
                 format!("waiting for {} storage nodes: {}", observed.present.len(), first(unwell));
             return Health::Progressing { available: false, reason, message };
         }
-        Err(why) => {
-            let silent = || Health::Recoverable {
-                available: false,
-                reason: "Unreachable",
-                message: why.clone(),
-            };
-            let cause = replacement::health(observed, false);
-            return cause.or_else(|| kube_nodes::health(observed, false)).unwrap_or_else(silent);
-        }
+        Err(why) => return silence(observed, why),
     };
     if let Some(other) = identity_changed(observed, cluster) {
         return Health::Terminal { available: true, reason: IDENTITY_CHANGED, message: other };
@@ -406,7 +402,10 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
             }
             RolloutStep::Done => String::new(),
         };
-        return Health::Progressing { available, reason: ROLLING_UPDATE, message };
+        // A cluster that has not served since its start has no outage.
+        let start =
+            under_way(observed).filter(|step| !available && [STARTING, WAKING].contains(step));
+        return Health::Progressing { available, reason: start.unwrap_or(ROLLING_UPDATE), message };
     }
     let behind = cluster.groups.iter().filter(|group| lacks_a_copy(group, cluster)).count();
     let (trouble, message) = if !unwell.is_empty() {
@@ -424,9 +423,28 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     };
     match under_way(observed) {
         Some(reason) => Health::Progressing { available, reason, message },
-        None if bootstrapped_before => Health::Recoverable { available, reason: trouble, message },
-        None => Health::Progressing { available, reason: STARTING, message },
+        None if !bootstrapped_before => {
+            Health::Progressing { available, reason: STARTING, message }
+        }
+        None if patience::is_brief(observed, unwell, available) => {
+            Health::Progressing { available, reason: RECOVERING, message }
+        }
+        None => Health::Recoverable { available, reason: trouble, message },
     }
+}
+
+/// The health of a cluster that has formed, while none of its nodes answers.
+fn silence(observed: &StorageObservation, why: &str) -> Health {
+    let available = false;
+    let cause = replacement::health(observed, available);
+    if let Some(health) = cause.or_else(|| kube_nodes::health(observed, available)) {
+        return health;
+    }
+    if observed.present.len() == 1 && under_way(observed) == Some(ROLLING_UPDATE) {
+        let message = format!("rolling update: the only storage node restarts: {why}");
+        return Health::Progressing { available, reason: ROLLING_UPDATE, message };
+    }
+    Health::Recoverable { available, reason: "Unreachable", message: why.to_owned() }
 }
 
 fn rollback(

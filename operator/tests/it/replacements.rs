@@ -132,7 +132,7 @@ async fn a_volume_that_no_kube_node_reaches_is_told_with_the_way_out() {
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "kube-node-7"}});
     world.api.put("/api/v1/nodes/kube-node-7", node);
     world.pass().await;
-    assert_eq!(world.ready(STORAGE).0, "NodeNotReady");
+    assert_eq!(world.ready(STORAGE).0, "Recovering");
     stop_answering(&world, "kube-node-7");
     world.clock.advance(Duration::from_secs(301));
     world.pass().await;
@@ -164,7 +164,7 @@ async fn a_kube_node_that_does_not_return_is_told_with_the_command() {
     });
     world.api.change(&format!("{PODS}{LOST}"), stranded);
     world.pass().await;
-    assert_eq!(world.ready(STORAGE).0, "NodeNotReady", "it may only reboot");
+    assert_eq!(world.ready(STORAGE).0, "Recovering", "it may only reboot");
     world.clock.advance(Duration::from_secs(301));
     world.pass().await;
     let (reason, message) = world.ready(STORAGE);

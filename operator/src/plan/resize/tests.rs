@@ -79,7 +79,7 @@ fn the_trouble_of_another_node_is_not_hidden_by_a_new_one() {
         cluster_id: Some("id".to_owned()),
         ..StorageClusterStatus::default()
     });
-    check(&observed, None, "NodeNotReady", "default-storage-a-0 is Unreachable");
+    check(&observed, None, "Recovering", "default-storage-a-0 is Unreachable");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 use stator_admin_api::NodeState;
 
 use super::*;
-use crate::crd::{StorageClusterSpec, backup_store::ClusterRestore};
+use crate::crd::{StorageClusterSpec, backup_store::ClusterRestore, condition::merge};
 
 /// Three nodes that are well; `a` leads the only group.
 pub(crate) struct World {
@@ -90,7 +90,8 @@ pub(crate) fn observation(world: World) -> StorageObservation {
 pub(crate) fn later(observed: &mut StorageObservation, seconds: i64) -> StoragePlan {
     observed.now = Timestamp::from_second(seconds).unwrap();
     let plan = plan(observed);
-    let conditions = plan.health.conditions();
+    let before = observed.object.status.take().unwrap_or_default().conditions;
+    let conditions = merge(&before, plan.health.conditions(), None, observed.now);
     observed.object.status = Some(StorageClusterStatus { conditions, ..plan.status.clone() });
     plan
 }
@@ -160,13 +161,10 @@ fn a_known_cluster_that_is_silent_is_in_trouble() {
 
 #[test]
 fn a_lost_node_degrades() {
-    check(
-        |observed| {
-            known(observed, "id");
-            observed.pods.pop();
-        },
-        "NodeNotReady",
-    );
+    let mut observed = ready();
+    observed.pods.pop();
+    check_degraded(&mut observed, 1_000, ("Recovering", false));
+    check_degraded(&mut observed, 1_120, ("NodeNotReady", true));
 }
 
 #[test]
@@ -174,7 +172,7 @@ fn the_last_node_of_a_rolling_update_is_no_trouble() {
     let mut observed = observation(world());
     known(&mut observed, "id");
     observed.pods[2].is_ready = false;
-    assert_eq!(plan(&observed).health.words().0, "NodeNotReady");
+    assert_eq!(plan(&observed).health.words().0, "Recovering");
     let rolling =
         Health::Progressing { available: true, reason: ROLLING_UPDATE, message: String::new() };
     observed.object.status.as_mut().unwrap().conditions = rolling.conditions();
@@ -262,7 +260,7 @@ fn a_lost_cluster_comes_back_into_the_new_one() {
     assert_eq!(plan(&observed).health.words().0, "Restoring");
     // It waits for the nodes.
     observed.pods[0].is_ready = false;
-    assert_eq!(plan(&observed).health.words().0, "NodeNotReady");
+    assert_eq!(plan(&observed).health.words().0, "Recovering");
 }
 
 #[test]
@@ -309,7 +307,8 @@ fn a_group_without_leader_is_not_available() {
     let mut observed = observation(world());
     known(&mut observed, "id");
     observed.cluster.as_mut().unwrap().groups[0].leader = None;
-    let health = plan(&observed).health;
+    assert!(!later(&mut observed, 0).health.is_available());
+    let health = later(&mut observed, 15).health;
     assert!(
         matches!(health, Health::Recoverable { available: false, reason: "NoLeader", .. }),
         "{health:?}"
@@ -341,4 +340,83 @@ fn the_schedulers_refusal_is_quoted_although_another_pod_comes_first() {
     pending.trouble = Some("0/3 nodes are available".to_owned());
     let health = plan(&observed).health;
     assert!(health.words().1.ends_with("default-storage-c-0: 0/3 nodes are available"));
+}
+
+/// A cluster that was ready at second 0.
+fn ready() -> StorageObservation {
+    let mut observed = observation(world());
+    assert_eq!(later(&mut observed, 0).health, Health::Synced);
+    observed
+}
+
+#[track_caller]
+fn check_degraded(observed: &mut StorageObservation, seconds: i64, expected: (&str, bool)) {
+    let health = later(observed, seconds).health;
+    let is_degraded = matches!(health, Health::Recoverable { .. } | Health::Terminal { .. });
+    assert_eq!((health.words().0, is_degraded), expected, "{health:?}");
+}
+
+#[test]
+fn one_pod_may_restart_and_catch_up_for_two_minutes() {
+    let mut observed = ready();
+    observed.pods[1].is_ready = false;
+    check_degraded(&mut observed, 1_000, ("Recovering", false));
+    observed.pods[1].is_ready = true;
+    observed.cluster.as_mut().unwrap().groups[0].behind = vec![observed.pods[1].name.clone()];
+    check_degraded(&mut observed, 1_119, ("Recovering", false));
+    check_degraded(&mut observed, 1_120, ("UnderReplicated", true));
+    check_degraded(&mut observed, 1_121, ("UnderReplicated", true));
+}
+
+#[test]
+fn an_election_may_take_fifteen_seconds() {
+    let mut observed = ready();
+    observed.pods[0].is_ready = false;
+    observed.cluster.as_mut().unwrap().groups[0].leader = None;
+    check_degraded(&mut observed, 1_000, ("Recovering", false));
+    check_degraded(&mut observed, 1_014, ("Recovering", false));
+    check_degraded(&mut observed, 1_015, ("NodeNotReady", true));
+}
+
+#[test]
+fn two_missing_nodes_degrade_at_once() {
+    let mut observed = ready();
+    observed.pods.truncate(1);
+    check_degraded(&mut observed, 1_000, ("NodeNotReady", true));
+}
+
+#[test]
+fn a_rolling_update_hides_no_outage() {
+    let mut observed = ready();
+    observed.sets[0].update_revision = Some("new".to_owned());
+    check_degraded(&mut observed, 900, ("RollingUpdate", false));
+    observed.cluster.as_mut().unwrap().groups[0].leader = None;
+    check_degraded(&mut observed, 1_000, ("RollingUpdate", false));
+    check_degraded(&mut observed, 1_015, ("Unavailable", true));
+    observed.cluster = world().cluster;
+    check_degraded(&mut observed, 1_020, ("RollingUpdate", false));
+}
+
+#[test]
+fn a_start_with_an_outdated_pod_is_no_outage() {
+    let mut observed = observation(world());
+    observed.cluster.as_mut().unwrap().groups[0].leader = None;
+    check_degraded(&mut observed, 0, ("Starting", false));
+    observed.sets[0].update_revision = Some("new".to_owned());
+    check_degraded(&mut observed, 100, ("Starting", false));
+}
+
+#[test]
+fn the_update_of_a_single_node_degrades_only_if_it_lasts() {
+    let mut observed = ready();
+    observed.object.spec.racks.truncate(1);
+    observed.present.truncate(1);
+    observed.pods.truncate(1);
+    observed.cluster.as_mut().unwrap().nodes.truncate(1);
+    observed.sets[0].update_revision = Some("new".to_owned());
+    check_degraded(&mut observed, 900, ("RollingUpdate", false));
+    observed.pods.clear();
+    observed.cluster = Err("no storage node runs".to_owned());
+    check_degraded(&mut observed, 901, ("RollingUpdate", false));
+    check_degraded(&mut observed, 916, ("Unavailable", true));
 }
