@@ -1,8 +1,8 @@
-# A key for the items of orders.yaml. The operator writes it into the Secret `orders-key`.
+# A key for the items of invoices.yaml. The operator writes it into the Secret `invoices-key`.
 apiVersion: stator.dev/v1alpha1
 kind: AccessKey
 metadata:
-  name: orders-key
+  name: invoices-key
 spec:
   inlinePolicies:
     items: |
@@ -11,6 +11,6 @@ spec:
         "Statement": [{
           "Effect": "Allow",
           "Action": ["dynamodb:*Item", "dynamodb:Query", "dynamodb:Scan"],
-          "Resource": "arn:aws:dynamodb:*:*:table/orders"
+          "Resource": "arn:aws:dynamodb:*:*:table/invoices"
         }]
       }
