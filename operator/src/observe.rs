@@ -1,15 +1,12 @@
 //! Reads Kubernetes objects, and reduces them to the parts that the planners use.
 
+mod ends;
 mod kube_nodes;
 mod refusals;
 mod sets;
 mod volumes;
 
-use k8s_openapi::api::{
-    apps::v1::StatefulSet,
-    core::v1::{ContainerStateTerminated, Pod},
-    storage::v1::StorageClass,
-};
+use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod, storage::v1::StorageClass};
 use kube::{Api, api::ListParams};
 
 use crate::{
@@ -109,7 +106,7 @@ fn pod_view(pod: Pod) -> PodView {
     let troubles = [
         evicted,
         waiting,
-        ended.and_then(end),
+        ended.and_then(ends::explain),
         unscheduled.and_then(|condition| condition.message.clone()),
     ];
     let troubles: Vec<String> = troubles.into_iter().flatten().collect();
@@ -134,32 +131,6 @@ fn said(reason: String, message: Option<String>) -> String {
     match message {
         Some(message) => format!("{reason}: {message}"),
         None => reason,
-    }
-}
-
-/// Why a container ended the last time, unless it ended normally. The last line of its log says why.
-fn end(state: ContainerStateTerminated) -> Option<String> {
-    if state.reason.as_deref() == Some("OOMKilled") {
-        return Some(
-            "OOMKilled: it needed more memory than its limit in spec.resources".to_owned(),
-        );
-    }
-    if state.exit_code == 0 {
-        return None;
-    }
-    let message = state.message.unwrap_or_default();
-    let last = message.lines().rev().map(str::trim).find(|line| !line.is_empty());
-    Some(match last {
-        Some(line) => format!("it ended with: {}", without_time(line)),
-        None => format!("it ended with exit code {}", state.exit_code),
-    })
-}
-
-/// Removes the time from a log line. With it the message would change at each restart, and cause a write.
-fn without_time(line: &str) -> &str {
-    match line.split_once(' ') {
-        Some((time, rest)) if time.parse::<jiff::Timestamp>().is_ok() => rest.trim_start(),
-        _ => line,
     }
 }
 
@@ -212,19 +183,70 @@ mod tests {
         };
         check_trouble(
             crashed("OOMKilled", ""),
-            "CrashLoopBackOff; OOMKilled: it needed more memory than its limit in spec.resources",
+            "CrashLoopBackOff; OOMKilled: it needed more memory than its limit in spec.resources, or than its Kubernetes node had",
         );
         check_trouble(
             crashed(
                 "Error",
                 "starting\n2026-01-01T00:00:00.123456Z ERROR the volume is another's\n",
             ),
-            "CrashLoopBackOff; it ended with: ERROR the volume is another's",
+            "CrashLoopBackOff; it ended with exit code 1: the volume is another's",
         );
         check_trouble(
             json!({"reason": "Evicted", "message": "The node was low on resource: memory."}),
             "Evicted: The node was low on resource: memory.",
         );
+    }
+
+    #[test]
+    fn a_dead_pod_is_explained_by_its_end_and_its_error() {
+        let info = "2026-01-01T00:00:00Z  INFO dax: this node is the primary\n";
+        let error = "2026-01-01T00:00:00Z ERROR node: a file is damaged\n";
+        let panic = "thread 'main' (7) panicked at src/log.rs:1:2:\nno entry\nnote: run with…\n";
+        let causes = "Error: it did not start\n\nCaused by:\n    0: no port\n    1: in use\n";
+        let json = r#"{"timestamp":"2026-01-01T00:00:00Z","level":"ERROR","message":"no disk"}"#;
+        for (reason, code, log, expected) in [
+            ("Error", 137, info, "it was killed by SIGKILL (exit code 137)"),
+            ("Error", 137, error, "it was killed by SIGKILL (exit code 137)"),
+            ("Error", 159, info, "it was killed by signal 31 (exit code 159)"),
+            ("Error", 1, info, "it ended with exit code 1"),
+            (
+                "Error",
+                1,
+                "error: no table\nhint: start one\n",
+                "it ended with exit code 1: no table",
+            ),
+            (
+                "Error",
+                1,
+                &format!("{error}{info}"),
+                "it ended with exit code 1: node: a file is damaged",
+            ),
+            ("Error", 1, causes, "it ended with exit code 1: it did not start: no port: in use"),
+            ("Error", 1, json, "it ended with exit code 1: no disk"),
+            (
+                "Error",
+                134,
+                panic,
+                "it was killed by SIGABRT (exit code 134): panicked at src/log.rs:1:2: no entry",
+            ),
+            (
+                "Unknown",
+                255,
+                error,
+                "it ended unobserved (exit code 255), as when its Kubernetes node restarts",
+            ),
+            (
+                "StartError",
+                128,
+                "exec: no such file",
+                "it could not be started: exec: no such file",
+            ),
+        ] {
+            let ended = json!({"reason": reason, "exitCode": code, "message": log});
+            let container = json!({"name": "storage-node", "state": {"terminated": ended}});
+            check_trouble(json!({"containerStatuses": [container]}), expected);
+        }
     }
 
     #[test]
