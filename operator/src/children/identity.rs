@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodSpec};
 use serde_json::{Value, json};
 
 use super::{
     CONFIG_MAP, Child, append, extend, labels,
-    sidecar::{MESH_CONTAINERS, annotation, name},
+    sidecar::{CONTAINER as SIDECAR, MESH_CONTAINERS, annotation, name},
 };
 use crate::{
     crd::StorageCluster,
@@ -27,6 +27,8 @@ pub const ROLE_ANNOTATION: &str = "stator.dev/role";
 /// With `false`, containers get only the `STATOR_AWS_*` variables.
 pub const VARIABLES_ANNOTATION: &str = "stator.dev/aws-variables";
 
+/// The first of the variables that a container gets.
+const ACCOUNT_VARIABLE: &str = "STATOR_AWS_ACCOUNT_ID";
 const VOLUME: &str = "stator-identity";
 pub(super) const FOLDER: &str = "/var/run/secrets/stator.dev";
 /// A container with one of these has credentials of its own, which our STS endpoint and CA would break.
@@ -144,12 +146,50 @@ impl Identity {
         operations
     }
 
+    /// The operations that take our `AWS_*` variables back from containers to which a later webhook has given credentials.
+    ///
+    /// EKS Pod Identity leaves no mark on the service account, and SDKs would prefer our role to it. The API server calls us again
+    /// when another webhook has changed the pod.
+    pub(super) fn withdraw(&self, spec: &PodSpec) -> Vec<Value> {
+        let mut operations = Vec::new();
+        let init = spec.init_containers.as_deref().unwrap_or_default();
+        for (list, containers) in [("initContainers", init), ("containers", &spec.containers)] {
+            for (index, container) in containers.iter().enumerate() {
+                let env = container.env.iter().flatten().enumerate();
+                let added = env.skip_while(|(_, variable)| variable.name != ACCOUNT_VARIABLE);
+                let (ours, others): (Vec<_>, Vec<_>) =
+                    added.partition(|(_, variable)| self.is_ours(variable));
+                let has_credentials = others
+                    .iter()
+                    .any(|(_, variable)| CREDENTIALS.contains(&variable.name.as_str()));
+                if has_credentials && container.name != SIDECAR {
+                    // The last first, because a removal shifts those behind it.
+                    let plain = ours.iter().rev().filter(|(_, it)| !it.name.starts_with("STATOR_"));
+                    operations.extend(plain.map(|(position, _)| {
+                        json!({"op": "remove", "path": format!("/spec/{list}/{index}/env/{position}")})
+                    }));
+                }
+            }
+        }
+        operations
+    }
+
+    /// Whether the variable leads to the storage cluster or to the sidecar.
+    fn is_ours(&self, variable: &EnvVar) -> bool {
+        let source = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref());
+        let value = variable.value.as_deref().unwrap_or_default();
+        source.is_some_and(|source| source.name == self.names.client_settings())
+            || value.contains("$(STATOR_AWS_")
+            || value.starts_with(FOLDER)
+            || value == sidecar_endpoint()
+    }
+
     fn variables(&self, container: &Container, has_sidecar: bool, lookups: &Lookups) -> Vec<Value> {
         let listed = container.env.iter().flatten().map(|variable| &variable.name);
         let inherited = lookups.inherited.get(&container.name).into_iter().flatten();
         let own: BTreeSet<&str> = listed.chain(inherited).map(String::as_str).collect();
         let endpoint = |name: &str| match has_sidecar {
-            true => json!({"name": name, "value": format!("http://127.0.0.1:{DAX_PORT}")}),
+            true => json!({"name": name, "value": sidecar_endpoint()}),
             false => self.setting(name, "endpoint"),
         };
         let mut all = vec![
@@ -191,7 +231,7 @@ impl Identity {
     }
 
     fn account(&self) -> Value {
-        self.setting("STATOR_AWS_ACCOUNT_ID", "accountId")
+        self.setting(ACCOUNT_VARIABLE, "accountId")
     }
 
     /// Kubernetes expands variables in order, so these must follow the variable from [`Self::account`].
@@ -207,6 +247,10 @@ impl Identity {
             json!({"name": self.names.client_settings(), "key": key, "optional": key == "caFile"});
         json!({"name": name, "valueFrom": {"configMapKeyRef": source}})
     }
+}
+
+fn sidecar_endpoint() -> String {
+    format!("http://127.0.0.1:{DAX_PORT}")
 }
 
 pub(crate) fn service_account(pod: &Pod) -> &str {

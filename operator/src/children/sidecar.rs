@@ -96,11 +96,13 @@ fn operations(
     let identity = Identity::read(pod, namespace)?;
     let (mut operations, mut volumes) = (Vec::new(), Vec::new());
     // First, because the sidecar shifts the indexes of init containers.
-    if let Some(identity) = &identity
-        && let Some(volume) = identity.volume(spec)
-    {
-        operations = identity.patch(spec, cache.is_some(), lookups);
-        volumes.push(volume);
+    if let Some(identity) = &identity {
+        if let Some(volume) = identity.volume(spec) {
+            operations = identity.patch(spec, cache.is_some(), lookups);
+            volumes.push(volume);
+        } else {
+            operations = identity.withdraw(spec);
+        }
     }
     let Some(cluster) = cache.filter(|_| !has_sidecar(spec)) else {
         if !volumes.is_empty() {

@@ -112,3 +112,32 @@ fn bad_annotations_are_refused_by_name() {
         assert!(matches!(answer, Err(Injection::Refused(why)) if why.starts_with(name)));
     }
 }
+
+/// EKS Pod Identity leaves no mark on the service account. Its webhook may run after ours, which is then called again.
+#[test]
+fn a_container_that_gets_credentials_from_a_later_webhook_loses_our_aws_variables() {
+    const THEIRS: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+    let (defaults, lookups) = (Defaults::default(), Lookups::default());
+    for sidecar in ["false", "default"] {
+        let own = json!([{"name": "AWS_ENDPOINT_URL_DYNAMODB", "value": "http://127.0.0.1:8111"}]);
+        let mut spec = admitted(json!({SIDECAR_ANNOTATION: sidecar}), own, &lookups).unwrap();
+        for container in spec.init_containers.iter_mut().flatten().chain(&mut spec.containers) {
+            let added = serde_json::from_value(json!({"name": THEIRS, "value": "agent"})).unwrap();
+            container.env.get_or_insert_default().push(added);
+        }
+        let annotations = json!({IDENTITY_ANNOTATION: "default", SIDECAR_ANNOTATION: sidecar});
+        let pod = pod(annotations, json!(spec));
+        let Injection::Patch(operations) = inject(&pod, "shop", &defaults, &lookups) else {
+            panic!("the pod keeps our role");
+        };
+        let pod = apply(&pod, operations);
+        assert_eq!(inject(&pod, "shop", &defaults, &lookups), Injection::Nothing);
+        let spec = pod.spec.unwrap();
+        let env = environment(&spec.containers[0]);
+        assert!(env.contains_key("STATOR_AWS_ROLE_ARN"));
+        let others = Vec::from_iter(env.keys().filter(|name| !name.starts_with("STATOR_")));
+        assert_eq!(others, [THEIRS, "AWS_ENDPOINT_URL_DYNAMODB", "AWS_STS_REGIONAL_ENDPOINTS"]);
+        let first = environment(&spec.init_containers.unwrap()[0]);
+        assert_eq!(first.contains_key("AWS_ROLE_ARN"), sidecar == "default", "only the sidecar");
+    }
+}

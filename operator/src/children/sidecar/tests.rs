@@ -35,12 +35,14 @@ fn patched(pod: &Pod) -> Pod {
 pub(crate) fn apply(pod: &Pod, operations: Vec<Value>) -> Pod {
     let mut whole = serde_json::to_value(pod).unwrap();
     for operation in operations {
-        assert_eq!(operation["op"], "add");
+        let removes = operation["op"] == "remove";
+        assert!(removes || operation["op"] == "add");
         let path = operation["path"].as_str().unwrap();
         let (parent, last) = path.rsplit_once('/').unwrap();
         let parent = whole.pointer_mut(parent).unwrap();
         let value = operation["value"].clone();
         match (parent, last) {
+            (Value::Array(list), index) if removes => drop(list.remove(index.parse().unwrap())),
             (Value::Array(list), "-") => list.push(value),
             (Value::Array(list), index) => list.insert(index.parse().unwrap(), value),
             (Value::Object(object), name) => drop(object.insert(name.replace("~1", "/"), value)),
