@@ -6,7 +6,14 @@ mod refusals;
 mod sets;
 mod volumes;
 
-use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod, storage::v1::StorageClass};
+use std::net::IpAddr;
+
+use jiff::Timestamp;
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    core::v1::{ContainerStatus, Pod},
+    storage::v1::StorageClass,
+};
 use kube::{Api, api::ListParams};
 
 use crate::{
@@ -23,6 +30,17 @@ pub use refusals::refused_pods;
 pub use sets::{listed_nodes, placement, storage_sets};
 pub use volumes::stranded_pods;
 
+/// A pod, and what it takes to ask its program.
+#[derive(Clone, Debug)]
+pub struct AddressedPod {
+    /// What the planners use.
+    pub view: PodView,
+    /// Its IP address. A name may lead to the pod's predecessor for as long as DNS caches it.
+    pub address: Option<IpAddr>,
+    /// Since when its container runs.
+    pub started: Option<Timestamp>,
+}
+
 /// The pods whose label names the cluster, in the order of their names.
 ///
 /// # Errors
@@ -31,16 +49,31 @@ pub use volumes::stranded_pods;
 pub async fn pods(
     kubernetes: &Kubernetes,
     namespace: &str,
-    (label, cluster): (&str, &str),
+    label: (&str, &str),
 ) -> kube::Result<Vec<PodView>> {
+    let pods = addressed_pods(kubernetes, namespace, label).await?;
+    Ok(pods.into_iter().map(|pod| pod.view).collect())
+}
+
+/// As [`pods`], with their addresses.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn addressed_pods(
+    kubernetes: &Kubernetes,
+    namespace: &str,
+    (label, cluster): (&str, &str),
+) -> kube::Result<Vec<AddressedPod>> {
     let api: Api<Pod> = kubernetes.namespaced(namespace);
     let selector = format!("{label}={cluster}");
     let list = api.list(&ListParams::default().labels(&selector)).await?;
-    let mut pods: Vec<PodView> = list.items.into_iter().map(pod_view).collect();
-    pods.sort_by(|left, right| left.name.cmp(&right.name));
+    let mut pods: Vec<AddressedPod> = list.items.into_iter().map(addressed_pod).collect();
+    pods.sort_by(|left, right| left.view.name.cmp(&right.view.name));
     Ok(pods)
 }
 
+/// All StorageClasses.
 ///
 /// # Errors
 ///
@@ -78,19 +111,30 @@ pub fn stateful_set_view(set: &StatefulSet) -> StatefulSetView {
     }
 }
 
+fn addressed_pod(pod: Pod) -> AddressedPod {
+    let status = pod.status.as_ref();
+    let containers = status.and_then(|status| status.container_statuses.as_ref());
+    let container = containers.into_iter().flatten().find(|container| is_ours(container));
+    let running = container.and_then(|container| container.state.as_ref()?.running.as_ref());
+    AddressedPod {
+        address: status.and_then(|status| status.pod_ip.as_ref()?.parse().ok()),
+        started: running.and_then(|running| Some(running.started_at.as_ref()?.0)),
+        view: pod_view(pod),
+    }
+}
+
+/// A service mesh may add containers, and the kubelet sorts the statuses by name.
+fn is_ours(container: &ContainerStatus) -> bool {
+    [STORAGE_CONTAINER, CACHE_CONTAINER, WORKER_CONTAINER].contains(&container.name.as_str())
+}
+
 fn pod_view(pod: Pod) -> PodView {
     let labels = pod.metadata.labels.unwrap_or_default();
     let spec = pod.spec.unwrap_or_default();
     let status = pod.status.unwrap_or_default();
     let conditions = status.conditions.unwrap_or_default();
-    // A service mesh may add containers, and the kubelet sorts the statuses by name.
     let mut containers = status.container_statuses.unwrap_or_default().into_iter();
-    let container = containers
-        .find(|container| {
-            [STORAGE_CONTAINER, CACHE_CONTAINER, WORKER_CONTAINER]
-                .contains(&container.name.as_str())
-        })
-        .unwrap_or_default();
+    let container = containers.find(is_ours).unwrap_or_default();
     let state = container.state.unwrap_or_default();
     let unscheduled = conditions
         .iter()

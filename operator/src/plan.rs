@@ -9,10 +9,12 @@ pub mod budget;
 pub mod certificate;
 pub mod dax_cluster;
 pub mod deletion;
+pub mod dependent;
 pub mod encryption;
 pub mod fence;
 pub mod founding;
 pub mod global_table;
+pub mod grace;
 pub mod hibernation;
 pub mod kube_nodes;
 pub mod placement;
@@ -116,6 +118,11 @@ impl Health {
         }
     }
 
+    /// Whether somebody has to look at the object.
+    pub fn is_degraded(&self) -> bool {
+        matches!(self, Self::Terminal { .. } | Self::Recoverable { .. })
+    }
+
     /// Whether the operator may change the replicas of a table in this state.
     pub fn allows_replication(&self) -> bool {
         self.is_available() && !matches!(self, Self::Terminal { .. })
@@ -189,14 +196,15 @@ impl Health {
         }
     }
 
-    /// The Event for a change: there is one when the status or the reason of `Ready` differs from `before`.
+    /// The Event for a change: there is one when the status or the reason of `Ready` differs from `before`, or `Degraded` begins.
     pub fn transition(&self, before: &[Condition]) -> Option<EventDraft> {
         let (reason, message) = self.words();
         let ready = condition::find(before, condition::READY);
         let same = ready.is_some_and(|ready| {
             ready.is_true() == (*self == Self::Synced) && ready.reason.as_deref() == Some(reason)
         });
-        if same {
+        let was_degraded = condition::find(before, condition::DEGRADED);
+        if same && (was_degraded.is_some_and(Condition::is_true) || !self.is_degraded()) {
             return None;
         }
         Some(match self {

@@ -7,7 +7,7 @@ mod scaling;
 mod signed;
 mod state;
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -224,6 +224,9 @@ pub trait Clients: Send + Sync {
     fn backups(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn BackupService>;
     /// Of the admin API at `endpoint`.
     fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService>;
+
+    /// Asks the ops port of a pod whether it is ready. Returns why it is not, in the pod's words.
+    fn readiness(&self, ops: SocketAddr) -> BoxFuture<'_, Result<Option<String>, ServiceError>>;
 
     /// A client of IAM at `endpoint`.
     fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService>;

@@ -24,6 +24,7 @@ use crate::{
             changes::{changes, lock},
             wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
         },
+        dependent::waiting_for,
         table::ClusterState,
     },
     service::{IamService, ServiceError, iam},
@@ -102,8 +103,7 @@ async fn converge(
     match cluster_state(cluster) {
         _ if is_paused(cluster) => return Err(waiting("paused")),
         ClusterState::Available => (),
-        ClusterState::Hibernating(health) => return Err(health),
-        _ => return Err(waiting("not available")),
+        _ => return Err(waiting_for(cluster)),
     }
     let database = Database::connect(cluster, context).await.map_err(apply_failed)?;
     let iam = database.ok_or_else(|| waiting("without the operator's key"))?.iam(context);
@@ -283,6 +283,7 @@ async fn report_all(
     };
     reports.add(objects, &health);
     if let (Some(cluster), Err(Health::Recoverable { message, .. })) = (cluster, outcome)
+        && cluster_state(cluster) == ClusterState::Available
         && objects.is_empty()
         && cluster.spec.restore.is_none()
     {

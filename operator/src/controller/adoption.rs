@@ -13,6 +13,7 @@ use crate::{
     plan::{
         Health,
         adoption::{spec_of, wanted_table},
+        dependent::waiting_for,
         table::{ClusterState, LATER},
     },
 };
@@ -76,12 +77,13 @@ async fn describe(
     let namespace = adopted.metadata.namespace.clone().unwrap_or_default();
     let names = StorageNames::new(adopted.spec.storage_cluster(), &namespace);
     let cluster = absence::storage_cluster(adopted, &names, context).await?;
-    let Some(cluster) =
-        cluster.ok().filter(|cluster| table::cluster_state(cluster) == ClusterState::Available)
-    else {
+    let Ok(cluster) = cluster else {
         let message = format!("StorageCluster {} is not available", names.cluster);
         return waits("WaitingForStorageCluster", message);
     };
+    if table::cluster_state(&cluster) != ClusterState::Available {
+        return Ok(Err(waiting_for(&cluster)));
+    }
     let Some(database) = Database::connect(&cluster, context).await? else {
         let message = format!("Secret {} is missing", names.operator_secret());
         return waits("WaitingForStorageCluster", message);

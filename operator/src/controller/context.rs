@@ -16,11 +16,11 @@ use super::{access::grants::Reports, report::Reported as _};
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
-    crd::{ScheduledBackup, StorageCluster},
+    crd::{ScheduledBackup, StorageCluster, condition::Condition},
     defaults::Defaults,
     metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels},
     names::StorageNames,
-    plan::Health,
+    plan::{Health, grace},
     service::Clients,
 };
 
@@ -45,7 +45,7 @@ pub struct Context {
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
     failures: Mutex<BTreeMap<String, u32>>,
     /// Since when the clusters are missing that Tables need; at most one entry for each cluster that a manifest names.
-    /// It also records when each role lost its last grant.
+    /// It also records when each role lost its last grant, and since when an object has a trouble that may pass.
     missed: Mutex<BTreeMap<String, SystemTime>>,
     /// Objects whose condition `Degraded` is true, by kind.
     degraded: Mutex<BTreeMap<&'static str, BTreeSet<String>>>,
@@ -92,9 +92,27 @@ impl Context {
         }
     }
 
+    /// The health to report: a trouble that may pass counts only once this process has seen it last.
+    pub(super) fn with_grace(
+        &self,
+        kind: &'static str,
+        object: &ObjectMeta,
+        health: &Health,
+        before: &[Condition],
+    ) -> Health {
+        let (namespace, name) = (object.namespace.as_deref(), object.name.as_deref());
+        let key = trouble_key(kind, namespace.unwrap_or_default(), name.unwrap_or_default());
+        // The plan of a storage cluster tells ordinary events from troubles by itself.
+        if kind != StorageCluster::KIND && grace::may_pass(health, before) {
+            return grace::judge(health.clone(), self.missed_for(&key));
+        }
+        self.found(&key);
+        health.clone()
+    }
+
     /// Counts an object as degraded, or no longer.
     pub(super) fn note_health(&self, kind: &'static str, object: &ObjectMeta, health: &Health) {
-        let is_degraded = matches!(health, Health::Terminal { .. } | Health::Recoverable { .. });
+        let is_degraded = health.is_degraded();
         let name = |part: &Option<String>| part.clone().unwrap_or_default();
         self.count_degraded(kind, &name(&object.namespace), &name(&object.name), is_degraded);
     }
@@ -112,6 +130,7 @@ impl Context {
     /// Removes a deleted object from all counts.
     pub(super) fn forget(&self, kind: &'static str, namespace: &str, name: &str) {
         self.failures.lock().remove(&format!("{kind}/{namespace}/{name}"));
+        self.found(&trouble_key(kind, namespace, name));
         self.count_degraded(kind, namespace, name, false);
         if kind == StorageCluster::KIND {
             self.note_availability(StorageNames::new(name, namespace), None);
@@ -175,4 +194,8 @@ impl Context {
         let delay = min.saturating_mul(factor).min(max);
         delay + self.random.jitter(delay / 4)
     }
+}
+
+fn trouble_key(kind: &str, namespace: &str, name: &str) -> String {
+    format!("trouble of {kind}/{namespace}/{name}")
 }

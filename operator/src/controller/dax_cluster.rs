@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use k8s_openapi::api::{apps::v1::StatefulSet, coordination::v1::Lease};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
@@ -19,11 +20,11 @@ use crate::{
         storage,
     },
     crd::{DaxCluster, StorageCluster, dax_cluster::DaxClusterStatus},
-    names::{DAX_CLUSTER_LABEL, DaxNames},
-    observe,
+    names::{DAX_CLUSTER_LABEL, DAX_OPS_PORT, DaxNames},
+    observe::{self, AddressedPod},
     plan::{
         Health,
-        dax_cluster::{LATER, hibernating, plan},
+        dax_cluster::{LATER, hibernating, judge_reach, plan},
         hibernation,
     },
 };
@@ -81,12 +82,20 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
     let live = context.kubernetes.converge_all(&children).await?;
     let set: StatefulSet = live.of_kind("StatefulSet")?.pop().unwrap_or_default();
     let lease: Lease = live.of_kind("Lease")?.pop().unwrap_or_default();
-    let trouble = trouble_of_pods(cluster, &set, &names, context).await?;
+    let label = (DAX_CLUSTER_LABEL, names.cluster.as_str());
+    let pods = observe::addressed_pods(&context.kubernetes, &names.namespace, label).await?;
+    let trouble = trouble_of_pods(cluster, &set, &pods, context).await;
     let image = dax::image(cluster, &context.defaults);
     let domain = &context.defaults.cluster_domain;
     let plan = match storage.as_ref().and_then(hibernation::of_dependent) {
         Some(asleep) => hibernating(cluster, &set, asleep),
-        None => plan(cluster, &set, &lease, image, domain, trouble.as_deref(), context.now()),
+        None => {
+            let silent = silent_pods(&pods, context).await;
+            let now = context.now();
+            let mut plan = plan(cluster, &set, &lease, image, domain, trouble.as_deref(), now);
+            judge_reach(&mut plan, &silent, storage.as_ref());
+            plan
+        }
     };
     report(cluster, plan.status, &plan.health, context).await?;
     if let Some(event) = plan.event {
@@ -141,31 +150,44 @@ async fn client_certificate(
     secrets::missing_of_given_certificate(&names.namespace, &secret, context).await
 }
 
-/// What is wrong with the first pod that is not ready. The pods are read only while one of them is not.
+/// What is wrong with the first pod that is not ready.
 async fn trouble_of_pods(
     cluster: &DaxCluster,
     set: &StatefulSet,
-    names: &DaxNames,
+    pods: &[AddressedPod],
     context: &Context,
-) -> Result<Option<String>, ReconcileError> {
+) -> Option<String> {
     let ready = set.status.as_ref().and_then(|status| status.ready_replicas);
     if ready.unwrap_or_default() >= cluster.spec.replicas {
-        return Ok(None);
+        return None;
     }
-    let label = (DAX_CLUSTER_LABEL, names.cluster.as_str());
-    let pods = observe::pods(&context.kubernetes, &names.namespace, label).await?;
+    let names = DaxNames::of(cluster);
+    let pods = Vec::from_iter(pods.iter().map(|pod| pod.view.clone()));
     let replicas = set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or_default();
     let wanted: Vec<String> =
         (0..replicas.unsigned_abs()).map(|ordinal| names.pod(ordinal)).collect();
     let refused =
         observe::refused_pods(&context.kubernetes, &names.namespace, &wanted, &pods).await;
-    if let Some(refusal) = refused.into_values().next() {
-        return Ok(Some(refusal));
+    refused.into_values().next().or_else(|| {
+        let mut unready = pods.into_iter().filter(|pod| !pod.is_ready);
+        unready.find_map(|pod| Some(format!("{}: {}", pod.name, pod.trouble?)))
+    })
+}
+
+/// The ready pods that do not answer, each with the error.
+///
+/// The operator's NetworkPolicy admits only the namespace to the ports for clients, and everybody to the ops port. Without that
+/// policy, one of the user may keep just the operator out, so silence would prove nothing.
+async fn silent_pods(pods: &[AddressedPod], context: &Context) -> Vec<(String, String)> {
+    if !context.defaults.network_policies {
+        return Vec::new();
     }
-    Ok(pods.into_iter().filter(|pod| !pod.is_ready).find_map(|pod| {
-        let trouble = pod.trouble?;
-        Some(format!("{}: {trouble}", pod.name))
-    }))
+    let serving = pods.iter().filter(|pod| pod.view.is_ready && !pod.view.is_terminating);
+    let probes = serving.map(|pod| async {
+        let error = context.clients.readiness((pod.address?, DAX_OPS_PORT).into()).await.err()?;
+        Some((pod.view.name.clone(), error.to_string()))
+    });
+    join_all(Vec::from_iter(probes)).await.into_iter().flatten().collect()
 }
 
 /// A storage cluster may still be created; a value that cannot be read needs a change of the spec.

@@ -98,13 +98,14 @@ pub(super) async fn report<K: Reported>(
     health: &Health,
     context: &Context,
 ) -> Result<(), ReconcileError> {
+    let before = known_conditions(object);
+    let health = &context.with_grace(K::KIND, object.meta(), health, before);
     context.note_health(K::KIND, object.meta(), health);
     let mut conditions = health.conditions();
     if !K::IS_IN_ACK {
         conditions.retain(|condition| !condition.condition_type.starts_with("ACK."));
     }
     *status.generation_mut() = object.meta().generation;
-    let before = known_conditions(object);
     let backups = condition::find(status.conditions(), condition::BACKUPS_DEGRADED).cloned();
     let is_new = condition::find(before, condition::BACKUPS_DEGRADED).is_none();
     let of_backups =

@@ -15,25 +15,21 @@ use super::{
     table_restore,
 };
 use crate::{
-    crd::{
-        DaxCluster, StorageCluster, Table,
-        condition::{self, AVAILABLE, DEGRADED},
-        table::DEFAULT_STORAGE_CLUSTER,
-    },
+    crd::{DaxCluster, StorageCluster, Table, table::DEFAULT_STORAGE_CLUSTER},
     names::StorageNames,
     plan::{
         EventDraft, Health, creation_order,
         deletion::{NAMESPACE_POLICY_ANNOTATION, POLICY_ANNOTATION},
-        hibernation,
-        storage_cluster::{IDENTITY_CHANGED, due_restore},
         table::{
             ClusterState, FINALIZER, LATER, MUCH_LATER, ServiceState, TableObservation, TablePlan,
-            TableStep, is_unfinished, plan, status,
+            TableStep, cache, is_unfinished, plan, status,
         },
         table_changes::ServiceTable,
     },
     service::ServiceError,
 };
+
+pub(super) use crate::plan::dependent::cluster_state;
 
 /// `known` are all Tables that the watch has seen.
 pub(super) async fn reconcile(
@@ -124,6 +120,12 @@ async fn converge(
     let mut status = status(before, &plan);
     Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
     await_grants(table, &mut plan, context);
+    if cache::may_wait(table, &plan.health, context.now()) {
+        let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
+        let caches = context.kubernetes.namespaced::<DaxCluster>(namespace);
+        let found = caches.get_opt(DEFAULT_STORAGE_CLUSTER).await?;
+        cache::wait(&mut plan, found.as_ref(), observed.default_dax.as_ref());
+    }
     report(table, status, &plan.health, context).await?;
     Ok(context.again(plan.again))
 }
@@ -216,36 +218,6 @@ async fn check_identity(
         Err(error) => observed.service = ServiceState::Unreachable(error.to_string()),
     }
     Ok(())
-}
-
-/// Whether the tables of a cluster can be managed now.
-pub(super) fn cluster_state(cluster: &StorageCluster) -> ClusterState {
-    if let Some(health) = hibernation::of_dependent(cluster) {
-        return ClusterState::Hibernating(health);
-    }
-    if let Some(restore) = due_restore(cluster) {
-        let why = format!("its tables must be restored from {} first", restore.location);
-        return ClusterState::NotAvailable(why);
-    }
-    let conditions =
-        cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    if let Some(degraded) = condition::find(conditions, DEGRADED)
-        && degraded.is_true()
-        && degraded.reason.as_deref() == Some(IDENTITY_CHANGED)
-    {
-        return ClusterState::Degraded(degraded.message.clone().unwrap_or_default());
-    }
-    match condition::find(conditions, AVAILABLE) {
-        Some(available) if available.is_true() => ClusterState::Available,
-        Some(available) => {
-            let why = available.message.clone().unwrap_or_default();
-            match condition::find(conditions, DEGRADED) {
-                Some(degraded) if degraded.is_true() => ClusterState::Degraded(why),
-                _ => ClusterState::NotAvailable(why),
-            }
-        }
-        None => ClusterState::NotAvailable("it has no status yet".to_owned()),
-    }
 }
 
 /// Another object for the same table that was created earlier. Within the same second the uid decides.

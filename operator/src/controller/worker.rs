@@ -15,13 +15,14 @@ use crate::{
         worker::{self, SecretUse, Workload},
     },
     crd::StorageCluster,
-    names::{STATE_TABLE, WorkerNames},
-    observe,
+    names::{STATE_TABLE, WORKER_OPS_PORT, WorkerNames},
+    observe::{self, AddressedPod},
     plan::{
         EventDraft, Health,
+        dependent::waiting_for,
         storage_cluster::PodView,
         table::ClusterState,
-        worker::{Observation, admit, problem, recheck_after, rollout, starting},
+        worker::{Observation, admit, is_overdue, problem, recheck_after, rollout, starting},
     },
     service::{ServiceError, StateService},
 };
@@ -111,7 +112,7 @@ impl<K: Reported> Workers<'_, K> {
         let deployment: Deployment = live.of_kind("Deployment")?.pop().unwrap_or_default();
         let health = match rollout(&deployment, &[]) {
             Health::Synced => Health::Synced,
-            _ => rollout(&deployment, &self.pods().await?),
+            _ => rollout(&deployment, &self.explained_pods().await?),
         };
         Ok(Observation {
             health: role.unwrap_or(Health::Synced).worse(health).worse(reading),
@@ -193,6 +194,24 @@ impl<K: Reported> Workers<'_, K> {
             .await
     }
 
+    /// The pods. The first that runs and does not become ready is asked why: it cannot report through a database that it waits for.
+    async fn explained_pods(&self) -> kube::Result<Vec<PodView>> {
+        let Self { names, context, .. } = self;
+        let key = names.label();
+        let label = (key.as_str(), names.name.as_str());
+        let mut pods =
+            observe::addressed_pods(&context.kubernetes, &names.namespace, label).await?;
+        let overdue = pods.iter_mut().find(|pod| is_overdue(&pod.view, pod.started, context.now()));
+        if let Some(AddressedPod { view, address: Some(address), .. }) = overdue {
+            let why = match context.clients.readiness((*address, WORKER_OPS_PORT).into()).await {
+                Ok(why) => why,
+                Err(error) => Some(format!("not ready, and does not answer the operator: {error}")),
+            };
+            view.trouble = why.map(|why| format!("{}: {why}", view.name));
+        }
+        Ok(pods.into_iter().map(|pod| pod.view).collect())
+    }
+
     /// A cluster that is being deleted counts as gone.
     async fn cluster(&self, name: &str) -> kube::Result<Option<StorageCluster>> {
         let api = self.context.kubernetes.namespaced::<StorageCluster>(&self.names.namespace);
@@ -205,10 +224,9 @@ impl<K: Reported> Workers<'_, K> {
     ) -> Result<Result<Database, Health>, ReconcileError> {
         Ok(match cluster_state(cluster) {
             ClusterState::Available => {
-                Database::connect(cluster, self.context).await?.ok_or_else(|| waiting(cluster))
+                Database::connect(cluster, self.context).await?.ok_or_else(|| waiting_for(cluster))
             }
-            ClusterState::Hibernating(health) => Err(health),
-            _ => Err(waiting(cluster)),
+            _ => Err(waiting_for(cluster)),
         })
     }
 }
@@ -221,7 +239,7 @@ async fn create_state_table(
     let created = match database.is_known(cluster, context).await? {
         Ok(true) => database.state(context).create_table().await,
         // An empty table would take the name of one that a restore can bring back.
-        Ok(false) => return Ok(waiting(cluster)),
+        Ok(false) => return Ok(waiting_for(cluster)),
         Err(error) => Err(error),
     };
     Ok(match created {
@@ -240,11 +258,6 @@ fn held<K: Reported>(mut health: Health) -> Health {
         finalizer::<K>()
     ));
     health
-}
-
-fn waiting(cluster: &StorageCluster) -> Health {
-    let message = format!("StorageCluster {} is not available", cluster.name_any());
-    Health::Progressing { available: false, reason: "WaitingForStorageCluster", message }
 }
 
 fn unreadable(error: &ServiceError) -> Health {

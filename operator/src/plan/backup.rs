@@ -216,11 +216,10 @@ pub fn home(name: &str, cluster: Option<&StorageCluster>) -> Home {
     let Some(cluster) = cluster else {
         return Home::Missing;
     };
-    let not_ready =
-        |reason, message| Home::NotReady(Health::Recoverable { available: false, reason, message });
     if cluster.spec.backup.is_none() {
         let message = format!("StorageCluster {name} has no spec.backup, so it keeps no backups");
-        return not_ready("NoBackupStore", message);
+        let reason = "NoBackupStore";
+        return Home::NotReady(Health::Recoverable { available: false, reason, message });
     }
     if let Some(health) = super::hibernation::of_dependent(cluster) {
         return Home::NotReady(health);
@@ -230,10 +229,7 @@ pub fn home(name: &str, cluster: Option<&StorageCluster>) -> Home {
     let folder = status.and_then(|status| status.backup_location.clone());
     match folder.filter(|_| serves.is_some_and(Condition::is_true)) {
         Some(folder) => Home::Ready { folder },
-        None => {
-            let message = format!("StorageCluster {name} is not available");
-            not_ready("WaitingForStorageCluster", message)
-        }
+        None => Home::NotReady(super::dependent::waiting_for(cluster)),
     }
 }
 

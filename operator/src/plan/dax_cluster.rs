@@ -10,15 +10,17 @@ use k8s_openapi::api::{
 
 use super::{
     EventDraft, Health,
+    dependent::waiting_for,
     hibernation::HIBERNATING,
     progress::{self, ROLLING_UPDATE, STARTING},
+    storage_cluster::availability,
 };
 use crate::crd::{
-    DaxCluster,
+    DaxCluster, StorageCluster,
     condition::{HIBERNATED, READY, find},
     dax_cluster::DaxClusterStatus,
 };
-use crate::names::DaxNames;
+use crate::names::{DAX_OPS_PORT, DaxNames};
 
 /// After this time a cluster that is changing is checked again. Changes of its StatefulSet arrive earlier.
 pub const LATER: Duration = Duration::from_secs(5);
@@ -57,6 +59,8 @@ pub fn plan(
     let is_rolling = !observed || live.update_revision != live.current_revision;
     let updated = live.updated_replicas.unwrap_or_default();
     let ready = live.ready_replicas.unwrap_or_default();
+    // A pod that is being deleted still counts as ready, and no longer as updated.
+    let ready = if is_rolling { ready } else { ready.min(updated) };
     let available = ready > 0;
     let mut message = format!("{ready} of {wanted} cache nodes are ready");
     if let Some(trouble) = trouble {
@@ -105,6 +109,30 @@ pub fn plan(
         primary,
     };
     DaxPlan { health, status, again: Some(again), event }
+}
+
+/// Corrects a plan by what keeps clients from nodes that are ready. The kubelet asks a pod from the same machine, so it sees neither.
+///
+/// `silent` are the ready pods that do not answer the operator, each with the error.
+pub fn judge_reach(
+    plan: &mut DaxPlan,
+    silent: &[(String, String)],
+    storage: Option<&StorageCluster>,
+) {
+    let down = storage.filter(|storage| availability(storage) == Some(false)).map(waiting_for);
+    plan.health = match (silent.first(), down) {
+        (Some((pod, error)), _) => Health::Recoverable {
+            available: plan.status.ready_replicas > silent.len().try_into().unwrap_or(i64::MAX),
+            reason: "Unreachable",
+            message: format!(
+                "{pod} is ready, but does not answer the operator at port {DAX_OPS_PORT}: {error}; \
+                 check the pod network of its Kubernetes node"
+            ),
+        },
+        (None, Some(down)) if down.is_degraded() && plan.health.is_available() => down,
+        (None, _) => return,
+    };
+    plan.again = Some(LATER);
 }
 
 /// The report while the storage cluster behind the cache hibernates. `asleep` is what the cache says when its last pod has ended.

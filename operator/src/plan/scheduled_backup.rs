@@ -12,12 +12,14 @@ use stator_schedule::Timetable;
 use super::{
     EventDraft, Health,
     retention::{BackupHealth, BackupView, outdated},
+    table::LATER,
     timetable,
 };
 use crate::{
     crd::{
         Backup, ScheduledBackup, Table,
         backup::{BackupSpec, BackupStator},
+        condition::{Condition, DEGRADED, find},
         scheduled_backup::{ScheduledBackupStatus, TableSelector, TimetableStatus},
         table::DEFAULT_STORAGE_CLUSTER,
     },
@@ -62,7 +64,7 @@ pub struct SchedulePlan {
 pub fn plan(observed: &ScheduleObservation) -> SchedulePlan {
     let spec = &observed.object.spec;
     let parsed = timetable::parse(&spec.schedule, spec.time_zone.as_deref());
-    let selected = selected_tables(observed);
+    let selected = selected_tables(observed, exists);
     match (parsed, selected) {
         (Ok(timetable), Ok(tables)) if timetable.next(observed.now).is_some() => {
             follow(observed, &timetable, &tables)
@@ -100,7 +102,10 @@ fn follow(
     let is_suspended = spec.suspend == Some(true) || observed.hibernation.is_some();
     let in_force = in_force(observed, &before);
     let last = parsed(before.last_schedule_time.as_deref());
-    let due = if is_suspended { None } else { due(observed, timetable, &in_force, last) };
+    let awaited = awaited_table(observed).filter(|_| tables.is_empty());
+    // A run without tables would be lost.
+    let due =
+        due(observed, timetable, &in_force, last).filter(|_| !is_suspended && awaited.is_none());
     let mut backups = by_table(&observed.backups);
     let create: Vec<Backup> = due.map_or_else(Vec::new, |time| {
         let tables = tables.iter();
@@ -141,9 +146,16 @@ fn follow(
         events: events(&create, &discard),
         create,
         discard,
-        health: observed.hibernation.clone().unwrap_or_else(|| health(tables, &backups)),
+        again: match awaited {
+            Some(_) => Some(LATER),
+            None => next.and_then(|next| next.duration_since(observed.now).try_into().ok()),
+        },
+        health: observed
+            .hibernation
+            .clone()
+            .or(awaited)
+            .unwrap_or_else(|| health(tables, &backups)),
         status,
-        again: next.and_then(|next| Duration::try_from(next.duration_since(observed.now)).ok()),
         last_good: backups
             .values()
             .filter_map(|backups| {
@@ -188,8 +200,26 @@ fn created(object: &ScheduledBackup) -> Option<Timestamp> {
     object.metadata.creation_timestamp.as_ref().map(|time| time.0)
 }
 
-/// The names of the tables, from the list and by the labels of `Table` objects.
-fn selected_tables(observed: &ScheduleObservation) -> Result<BTreeSet<String>, String> {
+fn exists(table: &Table) -> bool {
+    table.status.as_ref().is_some_and(|status| status.table_id.is_some())
+}
+
+/// The health while a selected `Table` is on its way, such as the first one of a cluster that starts.
+fn awaited_table(observed: &ScheduleObservation) -> Option<Health> {
+    let is_coming = |table: &Table| {
+        let degraded = table.status.as_ref().and_then(|status| find(&status.conditions, DEGRADED));
+        !exists(table) && !degraded.is_some_and(Condition::is_true)
+    };
+    let name = selected_tables(observed, is_coming).ok()?.pop_first()?;
+    let message = format!("table {name} is not created yet");
+    Some(Health::Progressing { available: false, reason: "WaitingForTable", message })
+}
+
+/// The names of the tables, from the list and by the labels of those `Table` objects that count.
+fn selected_tables(
+    observed: &ScheduleObservation,
+    counts: fn(&Table) -> bool,
+) -> Result<BTreeSet<String>, String> {
     let spec = &observed.object.spec;
     let cluster = spec.storage_cluster.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER);
     let mut names: BTreeSet<String> = spec.table_names.iter().flatten().cloned().collect();
@@ -200,9 +230,8 @@ fn selected_tables(observed: &ScheduleObservation) -> Result<BTreeSet<String>, S
     };
     let none = BTreeMap::new();
     let selected = observed.tables.iter().filter(|table| {
-        let exists = table.status.as_ref().is_some_and(|status| status.table_id.is_some());
         let labels = table.metadata.labels.as_ref().unwrap_or(&none);
-        exists && table.spec.storage_cluster() == cluster && selector.matches(labels)
+        counts(table) && table.spec.storage_cluster() == cluster && selector.matches(labels)
     });
     names.extend(selected.map(|table| table.spec.table_name.clone()));
     Ok(names)

@@ -3,6 +3,7 @@
 //! It plans one step at a time, and the next reconcile reads everything again. So a reconcile is idempotent and may stop at any
 //! point, and `operator apply` can use the same planner without Kubernetes.
 
+pub mod cache;
 mod restore;
 mod status;
 

@@ -19,6 +19,9 @@ use crate::{children::worker::SecretUse, names::WORKER_SECRET_LABEL};
 /// A worker reports at least every 10 seconds. The rest allows for elections and clock skew.
 const STALE_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
+/// A worker whose databases answer is ready sooner than this.
+const START_MAX: SignedDuration = SignedDuration::from_secs(10);
+
 /// The reason of all short waits.
 const STARTING: &str = "Starting";
 const UNKNOWN: &str = "Unknown";
@@ -91,6 +94,12 @@ pub fn rollout(deployment: &Deployment, pods: &[PodView]) -> Health {
         },
         None => starting("the workers are starting"),
     }
+}
+
+/// Whether a worker that runs since `started` should be ready by now, so that it is asked why it is not.
+pub fn is_overdue(pod: &PodView, started: Option<Timestamp>, now: Timestamp) -> bool {
+    let is_late = started.is_some_and(|started| now.duration_since(started) >= START_MAX);
+    is_late && !pod.is_ready && !pod.is_terminating
 }
 
 /// When to check again. `None`: after the usual time.

@@ -4,12 +4,14 @@
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::Path,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Method, Request, StatusCode};
 use parking_lot::Mutex;
 use stator_admin_api::ADMIN_SERVICE_NAME;
@@ -34,6 +36,11 @@ use super::{
 
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
 const DEADLINE: Duration = Duration::from_secs(10);
+
+/// For each of the two attempts at an ops port. The kubelet waits two seconds.
+const PROBE_DEADLINE: Duration = Duration::from_secs(3);
+/// Of what a pod says about its readiness, a status quotes so much.
+const PROBE_CHARS_MAX: usize = 500;
 
 /// Beyond this, all pools are dropped. That clears away those of deleted clusters and replaced CAs.
 const POOLS_MAX: usize = 1024;
@@ -126,6 +133,26 @@ impl Clients for SignedClients {
 
     fn admin(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn AdminService> {
         Arc::new(AdminClient { client: self.client(endpoint, region, ADMIN_SERVICE_NAME, key) })
+    }
+
+    fn readiness(&self, ops: SocketAddr) -> BoxFuture<'_, Result<Option<String>, ServiceError>> {
+        Box::pin(async move {
+            let endpoint = Endpoint { url: format!("http://{ops}/readyz"), authority: None };
+            let http = self.pool(&endpoint).map_err(ServiceError::Unreachable)?;
+            let ask = || {
+                let (request, now) = (Request::get(&endpoint.url), self.clock.now());
+                signed::send(&http, request, Bytes::new(), None, now, PROBE_DEADLINE)
+            };
+            // One lost packet or stale connection must not change a status.
+            let answer = match ask().await {
+                Err(_) => ask().await,
+                answer => answer,
+            };
+            let answer = answer.map_err(|error| ServiceError::Unreachable(with_causes(&error)))?;
+            let text = String::from_utf8_lossy(answer.body());
+            let is_unready = answer.status() == StatusCode::SERVICE_UNAVAILABLE;
+            Ok(is_unready.then(|| text.trim().chars().take(PROBE_CHARS_MAX).collect()))
+        })
     }
 
     fn iam(&self, endpoint: &Endpoint, region: &str, key: AccessKey) -> Arc<dyn IamService> {
@@ -275,6 +302,23 @@ mod tests {
             Some(code) => assert!(error.is(code), "{error}"),
             None => assert!(matches!(error, ServiceError::Unreachable(_)), "{error}"),
         }
+    }
+
+    #[tokio::test]
+    async fn a_pod_is_asked_why_it_is_not_ready() {
+        use stator_kit::{clock::SystemWallClock, ops, telemetry::LogFilterHandle};
+        let (server, client) = (TaskOwner::new("pod"), TaskOwner::new("operator"));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, readiness) = (listener.local_addr().unwrap(), ops::Readiness::new());
+        let filter = LogFilterHandle::detached("info");
+        ops::serve(listener, Arc::default(), readiness.clone(), filter, &server);
+        let clients = SignedClients::new(&client, Arc::new(SystemWallClock), None);
+        readiness.set_not_ready("it waits".to_owned());
+        assert_eq!(clients.readiness(address).await.unwrap().unwrap(), "not ready: it waits");
+        readiness.set_ready();
+        assert_eq!(clients.readiness(address).await.unwrap(), None);
+        server.shutdown(Duration::from_secs(5)).await;
+        assert!(clients.readiness(address).await.is_err());
     }
 
     #[test]

@@ -107,6 +107,16 @@ impl FakeApi {
             .collect()
     }
 
+    /// The Warnings so far: the name of the object, the reason and the note.
+    pub(crate) fn warnings(&self) -> Vec<[String; 3]> {
+        let state = self.state.lock();
+        let warnings = state.events.iter().filter(|event| event["type"] == "Warning");
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        warnings
+            .map(|it| [&it["regarding"]["name"], &it["reason"], &it["note"]].map(text))
+            .collect()
+    }
+
     /// Answers one request.
     pub(crate) async fn answer(&self, request: Request<Body>) -> Response<Body> {
         let (parts, body) = request.into_parts();

@@ -1,6 +1,6 @@
 //! A storage cluster in memory, with tables for the DynamoDB API and a state for the admin API that tests set.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -34,6 +34,8 @@ pub(crate) struct FakeDatabase {
     pub(crate) remote_consumers: FakeState,
     /// The URLs of all clients so far.
     pub(crate) endpoints: Arc<Mutex<Vec<String>>>,
+    /// What the ops ports answer, by the address of their pod. All other pods are ready.
+    pub(crate) probes: Arc<Mutex<BTreeMap<String, Result<String, String>>>>,
     /// Of an admin client. Regions differ only in `replication`.
     region: String,
 }
@@ -86,6 +88,10 @@ pub(crate) enum Weather {
     NoChange,
     /// No request arrives.
     Away,
+    /// Backups, restores and recovery are refused, as by nodes without a backup store.
+    NoStore,
+    /// Backups and restores get a 503, as from nodes that cannot reach their store.
+    StoreAway,
 }
 
 impl FakeDatabase {
@@ -193,6 +199,8 @@ impl FakeDatabase {
                 request(&mut state);
                 lost()
             }
+            Weather::NoStore => no_store(),
+            Weather::StoreAway => Err(ServiceError::Unreachable("answered 503".to_owned())),
             Weather::Fair => Ok(request(&mut state)),
         }
     }
@@ -207,7 +215,17 @@ fn lost<T>() -> Result<T, ServiceError> {
     Err(ServiceError::Unreachable("no answer".to_owned()))
 }
 
+fn no_store<T>() -> Result<T, ServiceError> {
+    let (code, message) = ("ValidationException".to_owned(), "no backup store".to_owned());
+    Err(ServiceError::Refused { code, message })
+}
+
 impl Clients for FakeDatabase {
+    fn readiness(&self, ops: SocketAddr) -> BoxFuture<'_, Result<Option<String>, ServiceError>> {
+        let answer = self.probes.lock().get(&ops.to_string()).cloned();
+        Box::pin(async { answer.transpose().map_err(ServiceError::Unreachable) })
+    }
+
     fn iam(&self, endpoint: &Endpoint, _: &str, _: AccessKey) -> Arc<dyn IamService> {
         self.endpoints.lock().push(endpoint.url.clone());
         Arc::new(self.iam.clone())
@@ -272,7 +290,10 @@ impl TableService for FakeDatabase {
         change: &'a TableChange,
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
-            match (change, self.state.lock().tables.get_mut(table)) {
+            let mut state = self.state.lock();
+            let has_store = state.weather != Weather::NoStore;
+            match (change, state.tables.get_mut(table)) {
+                (TableChange::Recovery { .. }, _) if !has_store => return no_store(),
                 (TableChange::DeletionProtection(enabled), Some(table)) => {
                     table.deletion_protection_enabled = *enabled
                 }

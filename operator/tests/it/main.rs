@@ -11,6 +11,7 @@ mod autoscaling;
 mod backups;
 mod certificates;
 mod clusters;
+mod degraded;
 mod drains;
 mod fake_api;
 mod fake_database;

@@ -204,3 +204,38 @@ async fn a_migration_keeps_its_state_in_its_target_and_leaves_its_table() {
         assert!(database.table("orders").is_some());
     }
 }
+
+#[tokio::test]
+async fn a_worker_that_waits_for_its_database_says_so() {
+    let world = world_with_trigger().await;
+    let deployment = world.api.paths(DEPLOYMENTS).remove(0);
+    world.api.change(&deployment, json!({"status": {"readyReplicas": 0}}));
+    let now = Timestamp::try_from(world.clock.now()).unwrap();
+    let container = json!({"name": "worker", "state": {"running": {"startedAt": now.to_string()}}});
+    let pod = json!({
+        "metadata": {"name": "worker", "labels": {"stator.dev/trigger": "audit"}},
+        "status": {"podIP": "10.0.0.7", "containerStatuses": [container]},
+    });
+    world.api.put(&format!("{PODS}worker"), pod);
+    let why = "waiting for the database: http://db does not answer";
+    world.database.probes.lock().insert("10.0.0.7:9093".to_owned(), Ok(why.to_owned()));
+    for (seconds, reason, is_degraded) in
+        [(1, "Starting", false), (10, "WorkerNotReady", false), (60, "WorkerNotReady", true)]
+    {
+        world.clock.advance(Duration::from_secs(seconds));
+        let trigger = from_value(world.api.get(TRIGGER).unwrap()).unwrap();
+        Box::pin(reconcile_trigger(&trigger, &world.context)).await.unwrap();
+        world.check(TRIGGER, reason, is_degraded);
+    }
+    assert_eq!(world.ready(TRIGGER).1, format!("worker: {why}"));
+}
+
+#[tokio::test]
+async fn a_trigger_is_degraded_while_its_cluster_stays_down() {
+    let world = world_with_trigger().await;
+    world.lose_the_storage_pods().await;
+    // The database of these tests has no streams.
+    world.api.change(TABLE, json!({"status": {"latestStreamARN": "stream"}}));
+    world.settle(TRIGGER).await;
+    world.check(TRIGGER, "WaitingForStorageCluster", true);
+}

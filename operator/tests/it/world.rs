@@ -196,6 +196,23 @@ impl World {
         (ready["reason"].clone(), ready["message"].as_str().unwrap_or_default().to_owned())
     }
 
+    /// The reason of the conditions, and whether `Degraded` is true.
+    pub(crate) fn degraded(&self, path: &str) -> (String, bool) {
+        let degraded = self.condition(path, "Degraded");
+        (degraded["reason"].as_str().unwrap().to_owned(), degraded["status"] == "True")
+    }
+
+    /// Asserts what [`Self::degraded`] returns.
+    #[track_caller]
+    pub(crate) fn check(&self, path: &str, reason: &str, is_degraded: bool) {
+        assert_eq!(self.degraded(path), (reason.to_owned(), is_degraded), "{:?}", self.ready(path));
+    }
+
+    /// Lets the time pass in which a trouble may end by itself.
+    pub(crate) fn a_minute_passes(&self) {
+        self.clock.advance(Duration::from_secs(61));
+    }
+
     /// What was deleted since the last look at the writes.
     pub(crate) fn deleted(&self) -> Vec<String> {
         let writes = self.api.take_writes().into_iter();

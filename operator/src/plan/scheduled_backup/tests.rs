@@ -135,7 +135,7 @@ fn tables_are_selected_by_name_and_by_label() {
     unborn.status = None;
     observed.tables.push(unborn);
     let selected = |observed: &ScheduleObservation| {
-        let names = selected_tables(observed).unwrap();
+        let names = selected_tables(observed, exists).unwrap();
         names.into_iter().collect::<Vec<_>>()
     };
     assert_eq!(selected(&observed), ["carts", "orders"]);

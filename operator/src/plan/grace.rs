@@ -1,0 +1,68 @@
+//! Decides when a trouble that ordinary events cause too becomes `Degraded`, the condition to alert on.
+//!
+//! Meanwhile the object is `Progressing` with the same reason and message. `Ready` and `Available` never wait.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::Health;
+use crate::crd::condition::{AVAILABLE, Condition, DEGRADED, find};
+
+/// Longer than a pod takes to be replaced, and than a DNS cache keeps a name (30 seconds).
+pub const GRACE: Duration = Duration::from_secs(60);
+
+/// The reasons while a pod is replaced, or a Service does not lead to its pods yet.
+const OUTAGES: [&str; 5] =
+    ["StorageUnreachable", "NodeNotReady", "Unreachable", "WorkerNotReady", "StatusUnknown"];
+/// The reasons while objects that were applied together appear one by one. They are no excuse for an object that has served.
+const ABSENCES: [&str; 4] =
+    ["StorageClusterNotFound", "TableNotFound", "NoTables", "WaitingForBackup"];
+
+/// Whether `health` is a trouble that may still end by itself. `before` are the object's last conditions.
+///
+/// An object that is degraded stays so, also for an operator that has just started.
+pub fn may_pass(health: &Health, before: &[Condition]) -> bool {
+    let Health::Recoverable { reason, .. } = health else { return false };
+    let was = |kind| find(before, kind).is_some_and(Condition::is_true);
+    !was(DEGRADED) && (OUTAGES.contains(reason) || (ABSENCES.contains(reason) && !was(AVAILABLE)))
+}
+
+/// The health to report for a trouble that [`may_pass`], and has lasted so long.
+pub fn judge(health: Health, lasts: Duration) -> Health {
+    match health {
+        Health::Recoverable { available, reason, message } if lasts < GRACE => {
+            Health::Progressing { available, reason, message }
+        }
+        health => health,
+    }
+}
+
+/// Whether the condition has had its status for less than [`GRACE`].
+pub fn is_recent(condition: &Condition, now: Timestamp) -> bool {
+    let since = condition.last_transition_time.as_deref().and_then(|time| time.parse().ok());
+    since.is_some_and(|since| now.duration_since(since).unsigned_abs() < GRACE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn trouble(reason: &'static str) -> Health {
+        Health::Recoverable { available: false, reason, message: String::new() }
+    }
+
+    #[test]
+    fn only_what_ordinary_events_cause_may_pass() {
+        let (served, degraded) = (Health::Synced.conditions(), trouble("Refused").conditions());
+        for (reason, before, expected) in [
+            ("StorageUnreachable", served.as_slice(), true),
+            ("StorageUnreachable", &degraded, false),
+            ("StorageClusterNotFound", &[], true),
+            ("StorageClusterNotFound", &served, false),
+            ("NameTaken", &[], false),
+        ] {
+            assert_eq!(may_pass(&trouble(reason), before), expected, "{reason}, {before:?}");
+        }
+    }
+}

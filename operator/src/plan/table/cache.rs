@@ -1,0 +1,46 @@
+//! A new `Table` becomes ready together with the default cache, so that `kubectl wait` is enough before either Service is used.
+//!
+//! The table serves meanwhile. It waits for a minute at most, and only for the cache's start.
+
+use jiff::Timestamp;
+
+use super::{Absence, Health, SOON, TablePlan};
+use crate::{
+    children::dax::storage_cluster_name,
+    crd::{
+        DaxCluster, Table,
+        condition::{AVAILABLE, Condition, READY, find},
+        table::DEFAULT_STORAGE_CLUSTER,
+    },
+    plan::{grace, progress::STARTING},
+};
+
+/// Whether the table is about to become ready, and has only just begun to serve.
+pub fn may_wait(table: &Table, planned: &Health, now: Timestamp) -> bool {
+    let before = table.status.as_ref().map(|status| status.conditions.as_slice());
+    let holds = |kind| find(before.unwrap_or_default(), kind).filter(|found| found.is_true());
+    *planned == Health::Synced
+        && table.spec.storage_cluster() == DEFAULT_STORAGE_CLUSTER
+        && holds(READY).is_none()
+        && holds(AVAILABLE).is_none_or(|available| grace::is_recent(available, now))
+}
+
+/// Holds `Ready` back while the DaxCluster `default` starts, or the operator is about to create it.
+pub fn wait(plan: &mut TablePlan, cache: Option<&DaxCluster>, absence: Option<&Absence>) {
+    let is_coming = match cache {
+        Some(cache) => is_starting(cache),
+        None => absence.is_some_and(|absence| absence.remains.is_none()),
+    };
+    if is_coming {
+        let message = format!("the table serves; DaxCluster {DEFAULT_STORAGE_CLUSTER} is starting");
+        plan.health = Health::Progressing { available: true, reason: "WaitingForCache", message };
+        plan.again = Some(SOON);
+    }
+}
+
+fn is_starting(cache: &DaxCluster) -> bool {
+    let available = cache.status.as_ref().and_then(|status| find(&status.conditions, AVAILABLE));
+    let starts = |found: &Condition| !found.is_true() && found.reason.as_deref() == Some(STARTING);
+    storage_cluster_name(cache).as_deref() == Some(DEFAULT_STORAGE_CLUSTER)
+        && available.is_none_or(starts)
+}
