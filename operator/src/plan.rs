@@ -19,6 +19,7 @@ pub mod hibernation;
 pub mod kube_nodes;
 pub mod placement;
 pub mod progress;
+pub mod refusal;
 pub mod replacement;
 pub mod replication;
 pub mod resize;

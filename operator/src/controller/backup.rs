@@ -8,18 +8,19 @@ use super::{
     Context, ReconcileError,
     database::Database,
     live, readable,
-    report::{note, report, report_failure},
-    table::refused,
+    report::{Reported as _, note, report, report_failure},
 };
 use crate::{
     crd::{Backup, StorageCluster, Table, TableSpec, backup::BackupStatus},
     plan::{
+        Health,
         backup::{
             BackupObservation, BackupPlan, BackupState, BackupStep, CopyState, FINALIZER, Home,
             accepted, answered_since, awaits_report, described, home, older_sibling, plan,
             scratch_table, storage_cluster, table_name,
         },
-        table::{LATER, MUCH_LATER, SOON},
+        refusal::{self, Needs},
+        table::{LATER, SOON},
         table_changes::TableChange,
     },
     service::ServiceError,
@@ -59,6 +60,9 @@ async fn converge(backup: Backup, context: &Context) -> Result<Action, Reconcile
     let before = &observed.backup;
     let noted = match plan.step {
         BackupStep::Create | BackupStep::Restore { .. } => {
+            if let Some(rest) = context.rest_of_pause(Backup::KIND, &before.metadata) {
+                return Ok(context.again(Some(rest)));
+            }
             Some(note(before, plan.status.clone(), context).await?)
         }
         _ => None,
@@ -81,7 +85,15 @@ async fn converge(backup: Backup, context: &Context) -> Result<Action, Reconcile
                     plan.status = accepted(plan.status);
                 }
                 Ok(None) => (),
-                Err(error) => refuse(&mut plan, &error),
+                Err(error) => {
+                    let cluster = database.as_ref().map(|database| &*database.cluster);
+                    let now = context.now();
+                    let health = refusal::health(&plan.health, &error, Needs::Store, cluster, now);
+                    if matches!(error, ServiceError::Refused { .. }) {
+                        context.pause(Backup::KIND, &backup.metadata, refusal::pause(&health));
+                    }
+                    refuse(&mut plan, &error, health);
+                }
             }
         }
     }
@@ -128,11 +140,11 @@ async fn ask(
 }
 
 /// The plan after the database has refused a step, or has not answered.
-fn refuse(plan: &mut BackupPlan, error: &ServiceError) {
+fn refuse(plan: &mut BackupPlan, error: &ServiceError, health: Health) {
     plan.events.clear();
-    plan.health = refused(&plan.health, error);
+    plan.health = health;
     let is_refused = matches!(error, ServiceError::Refused { .. });
-    plan.again = Some(if is_refused { MUCH_LATER } else { LATER });
+    plan.again = Some(if is_refused { refusal::pause(&plan.health) } else { LATER });
     if let Some(stator) = plan.status.stator.as_mut()
         && is_refused
         && plan.step == BackupStep::Create
@@ -270,7 +282,6 @@ async fn look_at_check(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Health;
 
     #[test]
     fn a_refused_request_is_not_looked_for() {
@@ -288,7 +299,7 @@ mod tests {
                 events: Vec::new(),
                 again: None,
             };
-            refuse(&mut plan, error);
+            refuse(&mut plan, error, Health::Synced);
             plan.status
         };
         let code = "TableNotFoundException".to_owned();

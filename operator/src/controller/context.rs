@@ -20,9 +20,12 @@ use crate::{
     defaults::Defaults,
     metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels},
     names::StorageNames,
-    plan::{Health, grace},
+    plan::{Health, grace, table::MUCH_LATER},
     service::Clients,
 };
+
+/// The uid and the generation of an object.
+type SpecId = (Option<String>, Option<i64>);
 
 /// Shared by all controllers.
 pub struct Context {
@@ -47,6 +50,8 @@ pub struct Context {
     /// Since when the clusters are missing that Tables need; at most one entry for each cluster that a manifest names.
     /// It also records when each role lost its last grant, and since when an object has a trouble that may pass.
     missed: Mutex<BTreeMap<String, SystemTime>>,
+    /// By object: the spec whose request the database has refused, and when that is repeated.
+    pauses: Mutex<BTreeMap<String, (SpecId, SystemTime)>>,
     /// Objects whose condition `Degraded` is true, by kind.
     degraded: Mutex<BTreeMap<&'static str, BTreeSet<String>>>,
 }
@@ -73,6 +78,7 @@ impl Context {
             access: Mutex::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),
+            pauses: Mutex::default(),
             degraded: Mutex::default(),
         }
     }
@@ -100,14 +106,29 @@ impl Context {
         health: &Health,
         before: &[Condition],
     ) -> Health {
-        let (namespace, name) = (object.namespace.as_deref(), object.name.as_deref());
-        let key = trouble_key(kind, namespace.unwrap_or_default(), name.unwrap_or_default());
+        let key = key_of(kind, object);
         // The plan of a storage cluster tells ordinary events from troubles by itself.
         if kind != StorageCluster::KIND && grace::may_pass(health, before) {
             return grace::judge(health.clone(), self.missed_for(&key));
         }
         self.found(&key);
         health.clone()
+    }
+
+    /// Holds back the next request for the present spec of an object.
+    ///
+    /// A request that is noted in the status causes writes, and each write causes a reconcile. So a requeue is no pause.
+    pub(super) fn pause(&self, kind: &str, object: &ObjectMeta, pause: Duration) {
+        let spec = (object.uid.clone(), object.generation);
+        self.pauses.lock().insert(key_of(kind, object), (spec, self.clock.now() + pause));
+    }
+
+    /// What is left of that pause.
+    pub(super) fn rest_of_pause(&self, kind: &str, object: &ObjectMeta) -> Option<Duration> {
+        let (spec, end) = self.pauses.lock().get(&key_of(kind, object)).cloned()?;
+        // A longer rest means that the clock was set back.
+        let rest = end.duration_since(self.clock.now()).ok().filter(|rest| *rest <= MUCH_LATER);
+        rest.filter(|_| spec == (object.uid.clone(), object.generation))
     }
 
     /// Counts an object as degraded, or no longer.
@@ -131,6 +152,7 @@ impl Context {
     pub(super) fn forget(&self, kind: &'static str, namespace: &str, name: &str) {
         self.failures.lock().remove(&format!("{kind}/{namespace}/{name}"));
         self.found(&trouble_key(kind, namespace, name));
+        self.pauses.lock().remove(&trouble_key(kind, namespace, name));
         self.count_degraded(kind, namespace, name, false);
         if kind == StorageCluster::KIND {
             self.note_availability(StorageNames::new(name, namespace), None);
@@ -198,4 +220,9 @@ impl Context {
 
 fn trouble_key(kind: &str, namespace: &str, name: &str) -> String {
     format!("trouble of {kind}/{namespace}/{name}")
+}
+
+fn key_of(kind: &str, object: &ObjectMeta) -> String {
+    let (namespace, name) = (object.namespace.as_deref(), object.name.as_deref());
+    trouble_key(kind, namespace.unwrap_or_default(), name.unwrap_or_default())
 }

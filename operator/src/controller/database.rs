@@ -17,6 +17,8 @@ use crate::{
 pub(super) struct Database {
     pub(super) tables: Arc<dyn TableService>,
     pub(super) backups: Arc<dyn BackupService>,
+    /// The object, as it was before the first request.
+    pub(super) cluster: Box<StorageCluster>,
     names: StorageNames,
     endpoint: Endpoint,
     region: String,
@@ -38,6 +40,7 @@ impl Database {
         Ok(Some(Self {
             tables: context.clients.tables(&endpoint, &region, key.clone()),
             backups: context.clients.backups(&endpoint, &region, key.clone()),
+            cluster: Box::new(cluster.clone()),
             names,
             endpoint,
             region,

@@ -11,18 +11,19 @@ use super::{
     adoption,
     database::Database,
     live, readable, replication,
-    report::{note, report, report_failure},
+    report::{Reported as _, note, report, report_failure},
     table_restore,
 };
 use crate::{
     crd::{DaxCluster, StorageCluster, Table, table::DEFAULT_STORAGE_CLUSTER},
     names::StorageNames,
     plan::{
-        EventDraft, Health, creation_order,
+        EventDraft, creation_order,
         deletion::{NAMESPACE_POLICY_ANNOTATION, POLICY_ANNOTATION},
+        refusal,
         table::{
-            ClusterState, FINALIZER, LATER, MUCH_LATER, ServiceState, TableObservation, TablePlan,
-            TableStep, cache, is_unfinished, plan, status,
+            ClusterState, FINALIZER, LATER, ServiceState, TableObservation, TablePlan, TableStep,
+            cache, is_unfinished, plan, status,
         },
         table_changes::ServiceTable,
     },
@@ -86,7 +87,10 @@ async fn converge(
     let before = &observed.table;
     let noted = match plan.step {
         // Whoever finds the table later has to know that it is this object's.
-        TableStep::Restore(_) => Some(note(before, status(before, &plan), context).await?),
+        TableStep::Restore(_) => match context.rest_of_pause(Table::KIND, &before.metadata) {
+            Some(rest) => return Ok(context.again(Some(rest))),
+            None => Some(note(before, status(before, &plan), context).await?),
+        },
         _ => None,
     };
     let table = noted.as_ref().unwrap_or(before);
@@ -101,13 +105,19 @@ async fn converge(
         Outcome::Restoring(found) => plan.service = found,
         Outcome::Refused(error) => {
             plan.events.clear();
-            if matches!(error, ServiceError::Refused { .. }) && !is_unfinished(before) {
+            let is_refused = matches!(error, ServiceError::Refused { .. });
+            if is_refused && !is_unfinished(before) {
                 // Nothing was begun, so a table that exists is not this object's.
                 plan.restore = None;
             }
-            let wait = if noted.is_some() { MUCH_LATER } else { LATER };
-            plan.health = refused(&plan.health, &error);
-            plan.again = Some(wait);
+            let (needs, now) = (plan.step.needs(), context.now());
+            let cluster = database.as_ref().map(|database| &*database.cluster);
+            plan.health = refusal::health(&plan.health, &error, needs, cluster, now);
+            let pause = if noted.is_some() { refusal::pause(&plan.health) } else { LATER };
+            if noted.is_some() && is_refused {
+                context.pause(Table::KIND, &table.metadata, pause);
+            }
+            plan.again = Some(pause);
         }
     }
     for event in &plan.events {
@@ -315,23 +325,6 @@ async fn do_step(
             Some(service) => refused(service.delete(table_name).await, None),
         },
     })
-}
-
-/// The health after the database has refused a step.
-pub(super) fn refused(planned: &Health, error: &ServiceError) -> Health {
-    let available = matches!(planned, Health::Progressing { available: true, .. });
-    let message = error.to_string();
-    match error {
-        ServiceError::Refused { code, .. } if code == "ValidationException" => {
-            Health::Terminal { available, reason: "Refused", message }
-        }
-        ServiceError::Refused { .. } => {
-            Health::Recoverable { available, reason: "Refused", message }
-        }
-        ServiceError::Unreachable(_) => {
-            Health::Recoverable { available, reason: "StorageUnreachable", message }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use kube::Resource as _;
 use super::{
     EventDraft, Health,
     deletion::{POLICY_ANNOTATION, Policy},
+    refusal,
     restore::{RestoreReport, split_history},
     table::{LATER, READ_ONLY_ANNOTATION, SOON, annotation, is_read_only, resource_metadata},
     table_changes::ServiceTable,
@@ -22,7 +23,7 @@ use super::{
 use crate::crd::{
     Backup, StorageCluster, Table,
     backup::{BackupStatorStatus, BackupStatus},
-    condition::{ACK_TERMINAL, AVAILABLE, Condition, find},
+    condition::{ACK_TERMINAL, AVAILABLE, Condition, READY, find},
     table::DEFAULT_STORAGE_CLUSTER,
 };
 
@@ -218,7 +219,7 @@ pub fn home(name: &str, cluster: Option<&StorageCluster>) -> Home {
     };
     if cluster.spec.backup.is_none() {
         let message = format!("StorageCluster {name} has no spec.backup, so it keeps no backups");
-        let reason = "NoBackupStore";
+        let reason = refusal::NO_STORE;
         return Home::NotReady(Health::Recoverable { available: false, reason, message });
     }
     if let Some(health) = super::hibernation::of_dependent(cluster) {
@@ -323,8 +324,7 @@ fn request(observed: &BackupObservation) -> BackupPlan {
         }
         BackupState::Found(found) => described(observed, found),
         BackupState::Missing if is_in_flight(observed) => {
-            let message = "the backup request got no response, and may still take effect";
-            report(creating(message.to_owned())).again(LATER)
+            report(unanswered(&observed.backup)).again(LATER)
         }
         BackupState::Missing if is_read_only(&observed.backup) => {
             let message =
@@ -409,6 +409,18 @@ fn message(observed: &BackupObservation) -> String {
 
 fn creating(message: String) -> Health {
     Health::Progressing { available: false, reason: "Creating", message }
+}
+
+/// The health while a noted request may still take effect. The error that it met, such as a 503, remains the explanation.
+fn unanswered(backup: &Backup) -> Health {
+    let ready = backup.status.as_ref().and_then(|status| find(&status.conditions, READY));
+    let failure = ready.filter(|ready| ready.reason.as_deref() == Some(refusal::UNREACHABLE));
+    match failure.and_then(|failure| failure.message.clone()) {
+        Some(message) => {
+            Health::Recoverable { available: false, reason: refusal::UNREACHABLE, message }
+        }
+        None => creating("the backup was requested, and the outcome is not known yet".to_owned()),
+    }
 }
 
 /// Not terminal: the files may come back, and a schedule never deletes a backup whose state is unknown.

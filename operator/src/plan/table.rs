@@ -15,6 +15,7 @@ use super::{
     EventDraft, Health,
     absence::{Absence, Verdict},
     deletion::{self, Policy},
+    refusal::Needs,
     restore::RestoreSource,
     shared_settings,
     table_changes::{
@@ -131,6 +132,19 @@ pub enum TableStep {
         /// The name of the table in the database.
         table_name: String,
     },
+}
+
+impl TableStep {
+    /// What the database's consent to this step depends on.
+    pub fn needs(&self) -> Needs {
+        match self {
+            Self::Restore(_) => Needs::ManifestAndStore,
+            Self::Update { change: TableChange::Recovery { enabled: true, .. }, .. } => {
+                Needs::Store
+            }
+            _ => Needs::Manifest,
+        }
+    }
 }
 
 /// The next step, and the report about the object once it is done.

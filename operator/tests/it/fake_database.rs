@@ -88,7 +88,7 @@ pub(crate) enum Weather {
     NoChange,
     /// No request arrives.
     Away,
-    /// Backups, restores and recovery are refused, as by nodes without a backup store.
+    /// Backups, restores, recovery and keys are refused, as by nodes without a backup store or key service.
     NoStore,
     /// Backups and restores get a 503, as from nodes that cannot reach their store.
     StoreAway,
@@ -293,7 +293,9 @@ impl TableService for FakeDatabase {
             let mut state = self.state.lock();
             let has_store = state.weather != Weather::NoStore;
             match (change, state.tables.get_mut(table)) {
-                (TableChange::Recovery { .. }, _) if !has_store => return no_store(),
+                (TableChange::Recovery { .. } | TableChange::Key(_), _) if !has_store => {
+                    return no_store();
+                }
                 (TableChange::DeletionProtection(enabled), Some(table)) => {
                     table.deletion_protection_enabled = *enabled
                 }

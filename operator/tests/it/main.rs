@@ -25,6 +25,7 @@ mod hibernation;
 mod issuers;
 mod leaders;
 mod platforms;
+mod refusals;
 mod replacements;
 mod resizes;
 mod restores;

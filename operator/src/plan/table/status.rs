@@ -10,6 +10,7 @@ use crate::{
     },
     plan::{
         Health,
+        dependent::WAITING,
         table_changes::{ServiceTable, TableChange, managed_fields, window},
     },
 };
@@ -37,10 +38,9 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
         plan.step,
         TableStep::Create(_) | TableStep::Update { change: TableChange::Key(_), .. }
     );
-    // After a failed step, the health is no longer `Progressing`.
-    if (plan.health == Health::Synced && stator.key_name.is_some())
-        || (sets_key && matches!(plan.health, Health::Progressing { .. }))
-    {
+    // After a failed step, the health is a trouble, or a wait for the cluster.
+    let is_done = matches!(plan.health, Health::Progressing { reason, .. } if reason != WAITING);
+    if (plan.health == Health::Synced && stator.key_name.is_some()) || (sets_key && is_done) {
         stator.key_name = object.spec.key_name().map(str::to_owned).or(stator.key_name);
     }
     let mut status = TableStatus {
