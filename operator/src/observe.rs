@@ -1,6 +1,7 @@
 //! Reads Kubernetes objects, and reduces them to the parts that the planners use.
 
 mod ends;
+mod grantors;
 mod kube_nodes;
 mod refusals;
 mod sets;
@@ -25,6 +26,7 @@ use crate::{
     },
 };
 
+pub use grantors::grantors;
 pub use kube_nodes::{kube_node_labels, lost_kube_nodes};
 pub use refusals::refused_pods;
 pub use sets::{listed_nodes, placement, storage_sets};

@@ -161,12 +161,15 @@ impl Webhook {
     }
 
     async fn decide(&self, request: &AdmissionRequest<Pod>) -> (AdmissionResponse, &'static str) {
-        let allowed = AdmissionResponse::from(request);
+        let mut allowed = AdmissionResponse::from(request);
         let Some(pod) = &request.object else {
             return (allowed, "untouched");
         };
         let namespace = request.namespace.as_deref().unwrap_or_default();
         let lookups = lookups::look_up(pod, namespace, &self.kubernetes, &self.defaults).await;
+        // The pod is admitted all the same: its Table may be further down in the same file.
+        let missing_grant = lookups.as_ref().ok().and_then(|found| found.missing_grant.clone());
+        allowed.warnings = missing_grant.map(|note| vec![note]);
         match lookups.map_or_else(Injection::Refused, |lookups| {
             inject(pod, namespace, &self.defaults, &lookups)
         }) {

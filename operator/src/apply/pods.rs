@@ -69,6 +69,20 @@ impl Kubernetes {
         }
     }
 
+    /// Takes a label off the pod with this uid.
+    ///
+    /// # Errors
+    ///
+    /// Those of the API server. It is no error when the pod is gone.
+    pub async fn unlabel_pod(&self, pod: &Pod, label: &str) -> kube::Result<()> {
+        let (api, name) = self.of(pod);
+        let body = json!({"metadata": {"uid": pod.metadata.uid, "labels": {label: null}}});
+        match api.patch(&name, &as_ourselves(), &Patch::Strategic(&body)).await {
+            Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
     /// Takes the scheduling gate of fences off the pod with this uid. Gates of others stay.
     ///
     /// # Errors

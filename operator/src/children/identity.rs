@@ -15,7 +15,7 @@ use crate::{
     crd::StorageCluster,
     names::{DAX_PORT, STORAGE_CLUSTER_LABEL, StorageNames},
     plan::{
-        access::{Entity, Kind},
+        access::{Entity, Kind, pods::Request},
         tls,
     },
 };
@@ -26,6 +26,9 @@ pub const IDENTITY_ANNOTATION: &str = "stator.dev/identity";
 pub const ROLE_ANNOTATION: &str = "stator.dev/role";
 /// With `false`, containers get only the `STATOR_AWS_*` variables.
 pub const VARIABLES_ANNOTATION: &str = "stator.dev/aws-variables";
+
+/// Marks a pod that was created without a grant, so that the operator finds it and tells it by an Event. Annotations cannot be searched.
+pub const LACKS_GRANT_LABEL: &str = "stator.dev/lacks-grant";
 
 /// The first of the variables that a container gets.
 const ACCOUNT_VARIABLE: &str = "STATOR_AWS_ACCOUNT_ID";
@@ -52,6 +55,8 @@ pub struct Lookups {
     pub has_aws_role: bool,
     /// The Secret with the CA of a DaxCluster that requires TLS.
     pub cache_authority: Option<String>,
+    /// Which grant the pod lacks, and where to write it.
+    pub missing_grant: Option<String>,
 }
 
 /// The ConfigMap outlives its cluster, because it also records that the volumes may hold the operator's IAM entities.
@@ -106,6 +111,12 @@ impl Identity {
             sets_aws_variables: sets_aws_variables
                 .map_err(|_| format!("{VARIABLES_ANNOTATION}: must be true or false"))?,
         }))
+    }
+
+    /// What `pod`, from which this was read, needs a grant for.
+    pub(crate) fn request(&self, pod: &Pod) -> Request {
+        let (cluster, account) = (self.names.cluster.clone(), service_account(pod).to_owned());
+        Request { cluster, account, role: self.role.clone() }
     }
 
     /// `None` if the pod has it already.
@@ -247,6 +258,15 @@ impl Identity {
             json!({"name": self.names.client_settings(), "key": key, "optional": key == "caFile"});
         json!({"name": name, "valueFrom": {"configMapKeyRef": source}})
     }
+}
+
+/// The operation of JSON Patch that sets [`LACKS_GRANT_LABEL`].
+pub(super) fn mark_without_grant(pod: &Pod) -> Value {
+    if pod.metadata.labels.as_ref().is_none_or(BTreeMap::is_empty) {
+        return json!({"op": "add", "path": "/metadata/labels", "value": {LACKS_GRANT_LABEL: "true"}});
+    }
+    let key = LACKS_GRANT_LABEL.replace('/', "~1");
+    json!({"op": "add", "path": format!("/metadata/labels/{key}"), "value": "true"})
 }
 
 fn sidecar_endpoint() -> String {

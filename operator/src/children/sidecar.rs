@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     NONROOT, container_security_context, extend,
-    identity::{IDENTITY_ANNOTATION, Identity, Lookups, additions},
+    identity::{IDENTITY_ANNOTATION, Identity, Lookups, additions, mark_without_grant},
     secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
 };
 use crate::{
@@ -99,6 +99,7 @@ fn operations(
     if let Some(identity) = &identity {
         if let Some(volume) = identity.volume(spec) {
             operations = identity.patch(spec, cache.is_some(), lookups);
+            operations.extend(lookups.missing_grant.as_ref().map(|_| mark_without_grant(pod)));
             volumes.push(volume);
         } else {
             operations = identity.withdraw(spec);

@@ -3,6 +3,7 @@
 pub(super) mod discovery;
 pub(super) mod grants;
 mod keys;
+pub mod pods;
 mod schedule;
 
 use std::{collections::BTreeMap, time::Duration};

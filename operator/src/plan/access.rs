@@ -5,6 +5,7 @@
 
 pub mod changes;
 pub mod keys;
+pub mod pods;
 pub mod wanted;
 pub mod workers;
 

@@ -15,6 +15,7 @@ use crate::{
     },
     crd::{DaxCluster, table::DEFAULT_STORAGE_CLUSTER},
     defaults::Defaults,
+    observe,
 };
 
 /// For each of the two parts. The API server waits five seconds for the answer.
@@ -30,10 +31,17 @@ pub async fn look_up(
     defaults: &Defaults,
 ) -> Result<Lookups, String> {
     let mut lookups = Lookups::default();
-    if Identity::read(pod, namespace)?.is_some() {
-        let found = timeout(DEADLINE, own_identity(pod, namespace, kubernetes)).await;
+    if let Some(identity) = Identity::read(pod, namespace)? {
+        let (found, grantors) = tokio::join!(
+            timeout(DEADLINE, Box::pin(own_identity(pod, namespace, kubernetes))),
+            timeout(DEADLINE, Box::pin(observe::grantors(kubernetes, namespace))),
+        );
         lookups = found
             .map_err(|_| "the API server did not answer the operator in time".to_owned())??;
+        // It is only advice, so the pod does not depend on it.
+        if let Ok(Ok(grantors)) = grantors {
+            lookups.missing_grant = grantors.missing_grant(&identity.request(pod));
+        }
     }
     if let Some(name) = requested_cache(pod) {
         let caches = kubernetes.namespaced::<DaxCluster>(namespace);

@@ -5,8 +5,13 @@ use std::time::Duration;
 use serde_json::{Value, from_value, json};
 use stator_kit::clock::WallClock as _;
 use stator_operator::{
-    children::secrets::KeyPair, controller::access::reconcile_access, plan::access::Settings,
-    webhook::lookups::look_up,
+    children::secrets::KeyPair,
+    controller::{
+        Context,
+        access::{pods::Told, reconcile_access},
+    },
+    plan::access::Settings,
+    webhook::{Webhook, lookups::look_up},
 };
 
 use crate::world::{PODS, SECRETS, STORAGE, TABLE, World};
@@ -270,4 +275,80 @@ async fn a_trust_policy_admits_no_other_namespace() {
         );
         world.api.change(DISCOVERY, json!({"issuer": null}));
     }
+}
+
+/// The webhook's answer about a pod of the service account `web`.
+async fn admission(world: &World, annotations: Value) -> Value {
+    let kind = json!({"group": "", "version": "v1", "kind": "Pod"});
+    let spec = json!({"serviceAccountName": "web", "containers": [{"name": "app"}]});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"annotations": annotations}, "spec": spec});
+    let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": {
+        "uid": "u", "kind": kind, "resource": {"group": "", "version": "v1", "resource": "pods"},
+        "namespace": "shop", "operation": "CREATE", "userInfo": {}, "dryRun": false, "object": pod,
+    }});
+    let Context { kubernetes, defaults, metrics, .. } = &world.context;
+    let webhook = Webhook::new(kubernetes.clone(), defaults.clone(), metrics.clone());
+    let answer = Box::pin(webhook.review(review.to_string().as_bytes())).await;
+    let answer = json!(answer)["response"].clone();
+    assert_eq!(answer["allowed"], true, "{answer}");
+    answer
+}
+
+#[tokio::test]
+async fn a_pod_without_a_grant_is_admitted_with_a_warning_that_names_it() {
+    let world = world().await;
+    let plain = json!({"stator.dev/identity": "default"});
+    let with_role = json!({"stator.dev/identity": "default", "stator.dev/role": "reports"});
+    let check = async |annotations: &Value, words: Option<&str>| {
+        let answer = admission(&world, annotations.clone()).await;
+        let warning = answer["warnings"][0].as_str();
+        assert_eq!(warning.is_some(), words.is_some(), "{warning:?}");
+        assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{warning:?}");
+        let patch = String::from_utf8(from_value(answer["patch"].clone()).unwrap()).unwrap();
+        assert_eq!(patch.contains("lacks-grant"), words.is_some(), "{patch}");
+    };
+    let remedy =
+        "add {serviceAccount: web, level: read} to spec.stator.access of a Table, such as orders";
+    check(&plain, Some(remedy)).await;
+    world.grant(Some("read")).await;
+    check(&plain, None).await;
+    check(&json!({"stator.dev/identity": "blue"}), Some("no Table uses StorageCluster blue")).await;
+
+    check(&with_role, Some("no Role has the IAM name reports")).await;
+    let spec = |account: &str| json!({"name": "reports", "stator": {"serviceAccounts": [account]}});
+    world.declare("roles/r", "Role", spec("other")).await;
+    check(&with_role, Some("add it to spec.stator.serviceAccounts of Role r")).await;
+    world.declare("roles/r", "Role", spec("web")).await;
+    check(&with_role, None).await;
+    world.grant(None).await;
+    check(&plain, Some("stator.dev/role: reports")).await;
+}
+
+#[tokio::test]
+async fn a_pod_without_a_grant_gets_an_event_that_names_it() {
+    let world = world().await;
+    let path = format!("{PODS}web-1");
+    let metadata = json!({
+        "name": "web-1", "namespace": "shop",
+        "annotations": {"stator.dev/identity": "default"}, "labels": {"stator.dev/lacks-grant": "true"},
+    });
+    let spec = json!({"serviceAccountName": "web", "containers": []});
+    world.api.put(&path, json!({"metadata": metadata, "spec": spec}));
+    let mut told = Told::default();
+    for (minutes, warnings) in [(0, 1), (1, 1), (30, 2)] {
+        world.clock.advance(Duration::from_secs(60 * minutes));
+        Box::pin(told.tell_pods(&world.context)).await.unwrap();
+        assert_eq!(world.api.warnings().len(), warnings);
+    }
+    let [pod, reason, note] = world.api.warnings().remove(0);
+    assert_eq!([pod, reason], ["web-1", "GrantMissing"]);
+    assert!(note.starts_with("service account web has no grant"), "{note}");
+
+    world.grant(Some("read")).await;
+    Box::pin(told.tell_pods(&world.context)).await.unwrap();
+    assert_eq!(world.api.event_reasons().last().unwrap(), "Granted");
+    assert_eq!(world.api.get(&path).unwrap()["metadata"]["labels"], json!({}));
+    world.api.take_writes();
+    Box::pin(told.tell_pods(&world.context)).await.unwrap();
+    assert_eq!(world.api.take_writes(), [""; 0]);
 }

@@ -286,7 +286,8 @@ impl State {
                 term.split_once('=').map(|(key, value)| (key.to_owned(), json!(value)))
             })
             .collect();
-        let prefix = format!("{path}/");
+        // There is one namespace.
+        let prefix = format!("{path}/").replace("/v1/pods/", "/v1/namespaces/shop/pods/");
         let items: Vec<Value> = self
             .objects
             .iter()
@@ -308,7 +309,7 @@ fn has_finalizer(metadata: &Value) -> bool {
 
 /// `.../namespaces/NS/RESOURCE` has no name at its end, nor have these of the whole cluster.
 fn is_collection(path: &str) -> bool {
-    if ["/api/v1/nodes", "/apis/storage.k8s.io/v1/storageclasses"].contains(&path) {
+    if ["/api/v1/nodes", "/api/v1/pods", "/apis/storage.k8s.io/v1/storageclasses"].contains(&path) {
         return true;
     }
     let after = path.split("/namespaces/").nth(1).unwrap_or_default();

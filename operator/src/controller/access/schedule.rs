@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 
-use super::{discovery::installed, reconcile_access};
+use super::{discovery::installed, pods, reconcile_access};
 use crate::{
     client::watch_config,
     controller::{CONCURRENCY, Context, ReconcileError},
@@ -52,6 +52,7 @@ pub(in crate::controller) fn start(context: &Arc<Context>, tasks: &TaskOwner) {
             loops.push(watch(kind, &due, &context).boxed());
         }
         loops.push(work(&due, &context).boxed());
+        loops.push(pods::follow(&context).boxed());
         token.run_until_cancelled(loops.next()).await;
     });
 }
