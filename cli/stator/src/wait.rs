@@ -1,11 +1,15 @@
-//! Waits for work that the service does in the background.
+//! Waits for work that the service does in the background, and for a service that is not there yet.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use stator_client::Pause;
+use serde_json::json;
+use stator_client::{CallError, Client, Outage, Pause};
+use stator_kit::ops::Readiness;
 use tokio::time::Instant;
 
+use crate::advice::advice;
+use crate::output::say;
 use crate::progress;
 
 /// Enough to restore or index a large table.
@@ -25,4 +29,38 @@ pub(crate) async fn until(goal: &str, is_reached: impl AsyncFn() -> Result<bool>
         pause.wait().await;
     }
     Ok(())
+}
+
+/// Waits until the endpoint answers a DescribeTable of `table`, with whatever result. `what` completes "waiting for".
+///
+/// There is no deadline: a worker that ended would only be started again, later and later. Its readiness and its log say why it waits.
+pub(crate) async fn for_database(what: &str, client: &Client, table: &str, readiness: &Readiness) {
+    let (request, mut pause) = (json!({"TableName": table}).to_string(), Pause::default());
+    let mut told = None;
+    while let Err(error) = client.call_once("DescribeTable", request.clone().into()).await
+        && may_pass(&error)
+    {
+        let reason = format!("waiting for {what}: {error}");
+        if told.as_ref() != Some(&reason) {
+            say(&reason);
+            if let Some(advice) = advice(&error, false) {
+                say(&format!("hint: {advice}"));
+            }
+            readiness.set_not_ready(reason.clone());
+            told = Some(reason);
+        }
+        pause.wait().await;
+    }
+    readiness.set_not_ready("starting".to_owned());
+}
+
+/// A wrong key or certificate does not, so the caller's next request fails with it.
+fn may_pass(error: &CallError) -> bool {
+    match error {
+        CallError::Unreachable { outage, .. } => {
+            matches!(outage, Outage::NoConnection | Outage::Closed | Outage::NoAnswer)
+        }
+        CallError::Refused(refused) => refused.code.is_retryable(),
+        CallError::Declined(_) | CallError::NotServed { .. } => false,
+    }
 }

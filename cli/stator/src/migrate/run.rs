@@ -8,7 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use stator_client::Patience;
 use stator_client::credentials::Credentials;
-use stator_consumer::migration::{Ended, Metrics, Migration, Phase, Progress, ReadRate};
+use stator_consumer::migration::{
+    Ended, Metrics, Migration, Phase, Progress, ReadRate, progress as saved_progress,
+};
 use stator_kit::ops::{self, Readiness};
 use stator_kit::shutdown::{ShutdownSignal, Signals};
 use stator_kit::task::TaskOwner;
@@ -20,8 +22,8 @@ use tokio::time::{Instant, sleep};
 use super::{command, done, source, state, summary};
 use crate::config::{Connection, Invocation, MigrateOptions};
 use crate::output::{harmless, say};
-use crate::progress;
 use crate::target::{Link, Target};
+use crate::{progress, wait};
 
 const DRAW_PERIOD: Duration = Duration::from_millis(100);
 /// Between two lines of progress, where no terminal shows it.
@@ -46,7 +48,17 @@ pub(crate) async fn run(
     };
     let migration = migration(options, &link, &tasks)?;
     let progress = migration.progress.subscribe();
-    serve_ops(options, progress.clone(), &tasks).await?;
+    let readiness = serve_ops(options, progress.clone(), &tasks).await?;
+    if options.stay {
+        let answered = Box::pin(wait_for_databases(&migration, options, &readiness));
+        tokio::select! {
+            biased;
+            signal = signals.next() => return Ok(exit_code(signal)),
+            answered = link.route.as_long_as_open(answered) => answered?,
+        }
+    }
+    // Also while it waits for the lease, so that a rolling update goes on and ends the holder.
+    readiness.set_ready();
     let (stop, mut signal) = (tasks.token().child_token(), None);
     let outcome = {
         let stop_at_signal = async {
@@ -115,22 +127,35 @@ fn migration(options: &MigrateOptions, link: &Link, tasks: &TaskOwner) -> Result
     })
 }
 
+async fn wait_for_databases(
+    migration: &Migration,
+    options: &MigrateOptions,
+    readiness: &Readiness,
+) -> Result<()> {
+    let Migration { target, source, source_table, state, .. } = migration;
+    wait::for_database("the target", target, &options.migration.state_table, readiness).await;
+    // After a migration its source may be gone for good.
+    let last = saved_progress(state).await.ok().flatten();
+    if last.is_none_or(|last| last.phase != Phase::Done) {
+        wait::for_database("the source", source, source_table, readiness).await;
+    }
+    Ok(())
+}
+
 async fn serve_ops(
     options: &MigrateOptions,
     progress: watch::Receiver<Progress>,
     tasks: &TaskOwner,
-) -> Result<()> {
+) -> Result<Readiness> {
     let logging = TelemetryArgs { log_filter: "warn".to_owned(), ..TelemetryArgs::default() };
     let log_filter = telemetry::init(&logging)?;
-    let Some(address) = options.ops_listen else { return Ok(()) };
+    let readiness = Readiness::new();
+    let Some(address) = options.ops_listen else { return Ok(readiness) };
     let listener = TcpListener::bind(address).await;
     let listener = listener.with_context(|| format!("cannot listen at {address}"))?;
     let registry = Metrics { name: options.migration.name.clone(), progress }.registry();
-    // Also while it waits for the lease, so that a rolling update goes on and ends the holder.
-    let readiness = Readiness::new();
-    readiness.set_ready();
-    ops::serve(listener, Arc::new(registry), readiness, log_filter, tasks);
-    Ok(())
+    ops::serve(listener, Arc::new(registry), readiness.clone(), log_filter, tasks);
+    Ok(readiness)
 }
 
 async fn show(progress: &watch::Receiver<Progress>, finish_command: &str) -> Infallible {

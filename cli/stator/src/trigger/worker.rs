@@ -27,6 +27,7 @@ use crate::config::TriggerRunOptions;
 use crate::output::{say, shell_word};
 use crate::table::describe_or_explain;
 use crate::target::{Route, Target, address};
+use crate::wait;
 
 /// The entry of the state table that has the last value of `--replay-from`. The reader remembers only the last replay, which may
 /// have come from `stator trigger replay`.
@@ -39,7 +40,7 @@ struct Worker {
     reader: Reader,
     trigger: Trigger,
     route: Route,
-    readiness: Option<Readiness>,
+    readiness: Readiness,
 }
 
 pub(super) async fn run(target: &Target, options: TriggerRunOptions) -> Result<ExitCode> {
@@ -73,7 +74,7 @@ pub(super) async fn run(target: &Target, options: TriggerRunOptions) -> Result<E
     }
 }
 
-/// A wrong setting or endpoint fails here at once. Only the running worker waits out outages.
+/// A wrong setting, key or certificate fails here at once. An endpoint that does not answer is waited for.
 async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker> {
     let TriggerRunOptions {
         trigger: named,
@@ -90,11 +91,16 @@ async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker> 
     let streams_address = streams_endpoint.as_deref().map(address).transpose()?;
     let status = watch::Sender::new(None);
     let readiness = match ops_listen {
-        Some(at) => Some(serve_ops(at, &named.name, status.subscribe(), log_filter, tasks).await?),
-        None => None,
+        Some(at) => serve_ops(at, &named.name, status.subscribe(), log_filter, tasks).await?,
+        None => Readiness::new(),
     };
 
-    let link = Box::pin(target.link(Patience::Short)).await?;
+    let mut link = Box::pin(target.link(Patience::Long)).await?;
+    let answered = async {
+        wait::for_database("the database", &link.api, &settings.table, &readiness).await;
+        Ok(())
+    };
+    link.route.as_long_as_open(Box::pin(answered)).await?;
     let (api, state) = (&link.api, state_table(&link.api, &named));
     let (table, start) = (settings.table.clone(), settings.start);
     let stream_arn = match settings.stream_arn.clone() {
@@ -120,16 +126,15 @@ async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker> 
         state.put(REPLAY_FLAG, &from).await?;
     }
 
-    let patient = Client { patience: Patience::Long, ..Client::clone(api) };
     let streams = match streams_address {
-        Some(at) => Client { endpoint: at.url, name: at.name, ..patient.clone() },
-        None => patient.clone(),
+        Some(at) => Client { endpoint: at.url, name: at.name, ..Client::clone(api) },
+        None => Client::clone(api),
     };
     let reader = Reader {
         streams: Arc::new(streams),
         table,
         stream_arn,
-        state: state_table(&Arc::new(patient), &named),
+        state,
         start,
         on_expiry: OnExpiry::Report,
         tasks: tasks.clone(),
@@ -175,18 +180,12 @@ async fn serve_ops(
     Ok(readiness)
 }
 
-async fn announce(
-    name: String,
-    mut status: watch::Receiver<Option<Status>>,
-    readiness: Option<Readiness>,
-) {
+async fn announce(name: String, mut status: watch::Receiver<Option<Status>>, readiness: Readiness) {
     // A worker that cannot start publishes a last status, without workers.
     let is_running = |status: &Option<Status>| status.as_ref().is_some_and(|own| own.workers > 0);
     let first = status.wait_for(is_running).await.ok().and_then(|first| first.clone());
     let Some(Status { table, paused, .. }) = first else { return };
     let state = if paused { "is ready and paused on" } else { "is ready and follows" };
     say(&format!("the trigger {name} {state} the table {table}"));
-    if let Some(readiness) = readiness {
-        readiness.set_ready();
-    }
+    readiness.set_ready();
 }
