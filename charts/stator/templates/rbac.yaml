@@ -124,6 +124,7 @@ rules:
     verbs: [list]
   # Rolling updates evict outdated pods one at a time, and delete those that do not run or whose cluster has never formed.
   # A fence deletes the pod of its node, and takes its scheduling gate off the other pods of the rack.
+  # Pods that lack a grant are listed, and lose their label when they have one.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch, delete]
