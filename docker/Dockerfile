@@ -1,5 +1,4 @@
-# syntax=docker/dockerfile:1
-# One image per program, built with Docker. `cargo xtask images` builds the same images without Docker.
+# One image per program, built with Docker 23 or newer. `cargo xtask images` builds the same images without Docker.
 #   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.4.0 .
 #   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.4.0 .
 #   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.4.0 .
@@ -14,7 +13,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && cp target/release/storage-node target/release/dax-proxy target/release/operator target/release/stator /programs/ \
     && strip /programs/*
 
-FROM gcr.io/distroless/cc-debian12:nonroot AS base
+FROM gcr.io/distroless/cc-debian13:nonroot AS base
 USER 65532:65532
 
 FROM base AS storage-node

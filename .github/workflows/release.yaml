@@ -48,7 +48,7 @@ jobs:
   publish:
     if: github.event_name == 'push'
     needs: [test, linux, macos]
-    # This runner has gh and helm.
+    # This runner has gh.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -61,6 +61,8 @@ jobs:
         with: {toolchain: "1.95"}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
+      - uses: azure/setup-helm@v4
+        with: {version: v3.19.0}
       - uses: actions/download-artifact@v6
         with: {pattern: packages-*, merge-multiple: true, path: target/packages}
       - run: >-

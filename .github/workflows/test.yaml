@@ -32,7 +32,8 @@ jobs:
         with: {name: reports-test, path: target/test-reports}
 
   kind:
-    # This runner has Docker, kind, kubectl and helm.
+    # This runner has Docker. With micromamba, xtask uses the kind, kubectl, helm and node image that tests/src/kind pins,
+    # and not those of the runner.
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
@@ -42,7 +43,7 @@ jobs:
         with: {toolchain: "1.95", components: clippy}
       - uses: mamba-org/setup-micromamba@v2
         with: {init-shell: none}
-      - run: cargo xtask test --only kubernetes --on kind
+      - run: cargo xtask test --only kubernetes,readme
       - if: failure()
         uses: actions/upload-artifact@v5
         with: {name: reports-kind, path: target/test-reports}

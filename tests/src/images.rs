@@ -10,14 +10,11 @@ mod python;
 mod roots;
 
 pub use self::archive::write;
-pub use self::python::session_app;
+pub use self::python::{aws_cli, session_app};
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-
-/// The image of the process that holds a pod's namespaces.
-pub const PAUSE_REFERENCE: &str = "local/pause:1";
 
 /// User and group of the programs: `nonroot` in the distroless images.
 const USER: &str = "65532:65532";
@@ -42,6 +39,8 @@ pub struct Image {
     pub files: Vec<Program>,
     /// The program that is started, with its arguments.
     pub entrypoint: Vec<String>,
+    /// Whether its programs run as root, and not as the user of the distroless images.
+    pub runs_as_root: bool,
     /// Whether it has the public CA roots, for connections to object stores and to DynamoDB.
     pub has_roots: bool,
     /// `NAME=value`, in addition to `PATH`.
@@ -89,15 +88,6 @@ pub fn dev(storage_node: PathBuf, tag: &str) -> Image {
         writable: &["data", "tmp"],
         ..image
     }
-}
-
-/// The pause image of the local cluster: the machine's own `sleep`.
-///
-/// # Errors
-///
-/// If this machine has no `sleep`.
-pub fn pause() -> Result<Image> {
-    from_machine(PAUSE_REFERENCE, &["sleep"], &["/bin/sleep", "infinity"])
 }
 
 /// An image with programs of this machine in its `/bin`, for tests.

@@ -2,8 +2,8 @@
 //!
 //! For each claim of a StorageClass whose provisioner is [`PROVISIONER`], it makes a directory on the chosen node and a `local`
 //! PersistentVolume for it. Kubernetes applies fsGroup to such volumes, and brings a pod back to its volume. A larger claim
-//! enlarges the volume, though only in its object, since a directory has no size. The provisioner runs beside the tests and
-//! outside of the cluster, and makes the directories on this machine (the local cluster) or through Docker (kind).
+//! enlarges the volume, though only in its object, since a directory has no size. With the parameter `type: hostPath`, a class gets
+//! volumes like those of kind's own provisioner instead. In our kind clusters, one provisioner runs on each node.
 //!
 //! There are two loops, one for claims and one for volumes. Both are idempotent and hold no state.
 
@@ -54,9 +54,8 @@ impl std::error::Error for Failure {}
 /// # Errors
 ///
 /// If the API server cannot be addressed at all.
-pub async fn run(client: Client, place: Where, root: PathBuf) -> Result<()> {
-    let context =
-        Arc::new(Equipment { client: client.clone(), directories: Directories::new(place, root)? });
+pub async fn run(client: Client, directories: Directories) -> Result<()> {
+    let context = Arc::new(Equipment { client: client.clone(), directories });
     let claims: Api<PersistentVolumeClaim> = Api::all(client.clone());
     let volumes: Api<PersistentVolume> = Api::all(client);
     let claims = Controller::new(claims, watcher::Config::default())

@@ -1,26 +1,26 @@
-"""The commands with which the suite and the demo use a cluster. Every program that they start is a stand-in."""
+"""What xtask does around a cluster when something is missing or interrupted. Every program is a stand-in.
+
+`tests/tests/kind` tests the clusters themselves.
+"""
 
 import os
-import pathlib
 import shutil
 import subprocess
 
 import pytest
-import yaml
 from stand_ins import StandIns
 
 SUITE = ["test", "--only", "kubernetes"]
-ON_KIND = [*SUITE, "--on", "kind"]
 DEMO = ["demo", "--once", "--profile", "dev", "--kubernetes"]
 
 
 @pytest.fixture
 def programs(tmp_path):
     programs = StandIns(tmp_path)
-    for name in ["kind", "docker", "helm", "cargo", "clippy-driver", "cargo-nextest", "python", "cc", "cmake", "make"]:
+    for name in ["docker", "helm", "cargo", "clippy-driver", "cargo-nextest", "python", "cc", "cmake", "make"]:
         programs.add(name)
     for name in ["images", "local-kubernetes"]:
-        programs.add(tmp_path / "target/debug" / name, 'case "$*" in *exec*s3-server*) echo http://s3;; esac')
+        programs.add(tmp_path / "target/debug" / name)
     # The demo ends at its first `get`, before it connects to anything.
     programs.add("kubectl", 'case "$*" in *current-context) echo first;; *" get "*) exit 1;; esac')
     programs.add("python3", f'if [ "$2" = venv ]; then mkdir -p "$3"; ln -s {programs.folder} "$3/bin"; fi')
@@ -37,10 +37,6 @@ def xtask(programs, tmp_path):
         "CARGO": programs.folder / "cargo",
         "CARGO_TARGET_DIR": tmp_path / "target",
         "STATOR_CACHE": tmp_path / "cache",
-        # The user's own clusters.
-        "KUBECONFIG": tmp_path / "production",
-        "HELM_KUBECONTEXT": "production",
-        "STATOR_LOCAL_KUBERNETES": tmp_path / "local",
     }
 
     def call(*words):
@@ -55,67 +51,31 @@ def xtask(programs, tmp_path):
     return call
 
 
-def check_own_cluster(programs, tmp_path):
-    """All commands went to the cluster that the run created, and the last one deleted it. Returns its name."""
-    calls = programs.calls("kind create", "kind load", "kind export", "kind delete", "kubectl", "helm", "cargo-nextest")
-    assert [calls[0].words[1], calls[-1].words[1]] == ["create", "delete"]
-    [kubeconfig] = {call.environment["KUBECONFIG"] for call in calls}
-    assert pathlib.Path(kubeconfig).is_relative_to(tmp_path / "cache")
-    assert not pathlib.Path(kubeconfig).parent.exists()
-    assert not {"HELM_KUBECONTEXT", "STATOR_LOCAL_KUBERNETES"} & {name for call in calls for name in call.environment}
-    [name] = {call.value("--name") for call in calls if call.words[0] == "kind"}
-    return name
+@pytest.mark.parametrize(("fault", "last"), [(":", "down"), ("kill -INT 0", "down"), ("exit 1", "export-logs")])
+@pytest.mark.parametrize("step", ["up", "load-image", "exec"])
+def test_only_a_cluster_that_has_failed_stays(programs, xtask, tmp_path, step, fault, last):
+    programs.add(tmp_path / "target/debug/local-kubernetes", f'if [ "$3" = {step} ]; then {fault}; fi')
+    assert (xtask(*SUITE).returncode == 0) == (fault == ":")
+    calls = programs.calls("local-kubernetes")
+    assert {call.value("--state") for call in calls} == {str(tmp_path / "cache/end-to-end")}
+    assert calls[-1].words[3] == last
 
 
-def test_the_suite_gets_three_zones_its_images_and_a_backup_store(programs, xtask, tmp_path):
-    assert xtask(*ON_KIND).returncode == 0
-    check_own_cluster(programs, tmp_path)
-    assert programs.calls("cargo ", "images")[0].words[0] == "cargo", "nothing was built before the packing"
-    [create], [apply], [suite] = map(programs.calls, ["kind create", "kubectl apply", "cargo-nextest"])
-    nodes = yaml.safe_load(pathlib.Path(create.value("--config")).read_text())["nodes"]
-    assert len({node["labels"]["topology.kubernetes.io/zone"] for node in nodes if node["role"] == "worker"}) == 3
-
-    packed = {
-        pathlib.Path(call.value("--out"), f"{name}.tar"): f"local/stator-{name}:{call.value('--tag')}"
-        for call in programs.calls("images")
-        for name in call.words[call.words.index("--out") + 2 :]
-    }
-    loaded = {packed[pathlib.Path(call.words[-1])] for call in programs.calls("kind load")}
-    _, service, deployment = yaml.safe_load_all(pathlib.Path(apply.value("--filename")).read_text())
-    assert len(loaded) == 6
-    assert "local/stator-session-app:example" in loaded
-    assert deployment["spec"]["template"]["spec"]["containers"][0]["image"] in loaded
-    assert suite.environment["STATOR_NEXT_STORAGE_NODE_IMAGE"] in loaded
-    url = "http://{name}.{namespace}.svc:{port}".format(**service["metadata"], **service["spec"]["ports"][0])
-    assert suite.environment["STATOR_S3_ENDPOINT"] == url
-
-
-@pytest.mark.parametrize("fault", ["exit 1", "kill -INT 0"])
-@pytest.mark.parametrize(("program", "step"), [("kind", "create"), ("kind", "load"), ("cargo-nextest", "nextest")])
-def test_a_failure_or_ctrl_c_deletes_the_cluster(programs, xtask, tmp_path, program, step, fault):
-    programs.add(program, f'if [ "$1" = {step} ]; then {fault}; fi')
-    assert xtask(*ON_KIND).returncode != 0
-    check_own_cluster(programs, tmp_path)
-    assert bool(programs.calls("kind export logs")) == (step == "nextest")
-
-
-@pytest.mark.parametrize("flags", [[], ["--on", "local-forwarded"]])
-def test_the_local_cluster_is_treated_as_an_outside_one_only_on_request(programs, xtask, flags):
-    assert xtask(*SUITE, *flags).returncode == 0
+@pytest.mark.parametrize("name", ["kind", "local", "kind-forwarded", "local-forwarded"])
+def test_root_uses_port_forwards_only_on_request(programs, xtask, name):
+    programs.add("id", "echo 0")
+    assert xtask(*SUITE, "--on", name).returncode == 0
     [suite] = [call for call in programs.calls("local-kubernetes") if "nextest" in call.words]
-    assert ("STATOR_PORT_FORWARD" in suite.environment) == bool(flags)
-    assert (suite.environment["STATOR_S3_ENDPOINT"] != "http://s3") == bool(flags)
-    assert programs.calls("kind", "kubectl") == []
+    assert ("STATOR_PORT_FORWARD" in suite.environment) == name.endswith("forwarded")
 
 
-def test_each_demo_has_its_own_cluster(programs, xtask, tmp_path):
-    names = set()
-    for _ in range(2):
-        programs.log.write_text("")
-        xtask(*DEMO, "kind")
-        assert programs.calls("helm upgrade")
-        names.add(check_own_cluster(programs, tmp_path))
-    assert len(names) == 2
+def test_each_demo_has_its_own_cluster_and_deletes_it(programs, xtask):
+    for name in ["kind", "local", "auto"]:
+        xtask(*DEMO, name)
+    calls = programs.calls("local-kubernetes")
+    created, deleted = ({call.value("--state") for call in calls if call.words[3] == word} for word in ["up", "down"])
+    assert len(created) == 3
+    assert deleted == created
 
 
 def test_the_demo_keeps_the_context_that_was_current_at_its_start(programs, xtask):
@@ -125,14 +85,19 @@ def test_the_demo_keeps_the_context_that_was_current_at_its_start(programs, xtas
 
 
 @pytest.mark.parametrize(
-    ("words", "missing"),
-    [(ON_KIND, "docker"), ([*DEMO, "kind"], "helm"), ([*DEMO, "current"], "kubectl"), (["images"], "ldd")],
+    ("words", "missing", "message"),
+    [
+        (SUITE, "docker", "kind needs a running Docker, or else root and micromamba"),
+        ([*DEMO, "kind"], "micromamba", "not on the PATH: kind"),
+        ([*DEMO, "current"], "kubectl", "not on the PATH: kubectl"),
+        (["images"], "ldd", "not on the PATH: ldd"),
+    ],
 )
-def test_a_missing_tool_is_named_before_the_build(programs, xtask, words, missing):
+def test_a_missing_tool_is_named_before_the_build(programs, xtask, words, missing, message):
     (programs.folder / missing).unlink()
-    assert f"not on the PATH: {missing}" in xtask(*words).stderr
-    assert programs.calls("cargo", "kind create", "helm") == []
+    assert message in xtask(*words).stderr
+    assert programs.calls("cargo", "local-kubernetes", "helm") == []
 
 
 def test_a_cluster_for_a_run_without_the_suite_is_refused(xtask):
-    assert "--on applies to the phase kubernetes" in xtask("test", "--only", "rust", "--on", "kind").stderr
+    assert "--on applies to the phase kubernetes" in xtask("test", "--only", "rust", "--on", "kind-forwarded").stderr

@@ -28,6 +28,13 @@ HELM = os.environ.get("STATOR_HELM", "helm")
 TOKEN = "token-of-the-test"
 
 
+def test_the_workflows_pin_the_helm_that_the_tests_use():
+    pins = (ROOT / "tests/src/kind/programs.rs").read_text()
+    workflows = "".join(file.read_text() for file in WORKFLOWS)
+    [version] = re.findall(r"uses: azure/setup-helm@\S+\s+with: {version: v(\S+)}", workflows)
+    assert f'"kubernetes-helm={version}"' in pins
+
+
 def test_actionlint_accepts_the_workflows():
     done = subprocess.run([os.environ["STATOR_ACTIONLINT"], *WORKFLOWS], capture_output=True, text=True, timeout=120)
     assert (done.returncode, done.stdout) == (0, "")
@@ -135,6 +142,12 @@ def test_the_published_chart_and_compose_file_name_images_for_both_processors(pa
     for reference in references:
         manifests = json.loads(crane("manifest", reference))["manifests"]
         assert [manifest["platform"]["architecture"] for manifest in manifests] == ["amd64", "arm64"]
+
+    readme = (ROOT / "README.md").read_text().replace("ghcr.io/OWNER/NAME", prefix)
+    assert re.search(rf"^docker run .* {re.escape(references[3])}$", readme, re.M)
+    assert f"helm install stator {' '.join(chart[:3])}\n" in readme
+    [archive] = re.findall(rf"/releases/download/v{VERSION}/(\S+)", readme)
+    assert (assets / archive).is_file()
 
     [release] = programs.calls(f"gh release create v{VERSION} --repo Some-One/Fork --verify-tag")
     expected = {file.name for file in packages.glob("*/*")}

@@ -57,7 +57,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         };
         pack(&image, &arguments.out.join(format!("{program}.tar")))?;
     }
-    pack(&images::pause()?, &arguments.out.join("pause.tar"))
+    Ok(())
 }
 
 fn pack(image: &images::Image, target: &Path) -> Result<()> {

@@ -59,7 +59,7 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
             "Entrypoint": image.entrypoint,
             "Env": environment,
             "ExposedPorts": ports,
-            "User": USER,
+            "User": if image.runs_as_root { "0:0" } else { USER },
             "WorkingDir": "/",
         },
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256(layer))]},
@@ -150,6 +150,10 @@ mod tests {
     use super::*;
     use crate::images;
 
+    fn sleeper() -> Image {
+        images::from_machine("local/sleeper:1", &["sleep"], &["/bin/sleep", "infinity"]).unwrap()
+    }
+
     fn members(archive: &[u8]) -> BTreeMap<String, Vec<u8>> {
         let mut members = BTreeMap::new();
         for entry in tar::Archive::new(archive).entries().unwrap() {
@@ -165,7 +169,7 @@ mod tests {
     #[test]
     fn the_same_programs_give_the_same_bytes_and_hashes_that_hold() {
         let folder = tempfile::tempdir().unwrap();
-        let image = images::pause().unwrap();
+        let image = sleeper();
         let files = ["one.tar", "two.tar"].map(|name| folder.path().join(name));
         for file in &files {
             write(&image, file).unwrap();
@@ -177,7 +181,7 @@ mod tests {
         assert_eq!(members.len(), 3);
         let manifest: serde_json::Value =
             serde_json::from_slice(&members["manifest.json"]).unwrap();
-        assert_eq!(manifest[0]["RepoTags"][0], "local/pause:1");
+        assert_eq!(manifest[0]["RepoTags"][0], "local/sleeper:1");
         let name = manifest[0]["Config"].as_str().unwrap();
         assert_eq!(name, format!("{}.json", sha256(&members[name])));
         let configuration: serde_json::Value = serde_json::from_slice(&members[name]).unwrap();
@@ -190,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_image_of_a_service_has_the_public_roots() {
-        let program = images::pause().unwrap().programs.remove(0).source;
+        let program = sleeper().programs.remove(0).source;
         let members = members(&layer(&images::service("storage-node", program, "1")).unwrap());
         assert!(members.contains_key("etc/ssl/certs/"));
         let bundle = String::from_utf8_lossy(&members["etc/ssl/certs/ca-certificates.crt"]);
@@ -199,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_layer_holds_the_program_with_its_loader_and_directories_first() {
-        let image = images::pause().unwrap();
+        let image = sleeper();
         let layer = layer(&image).unwrap();
         let mut paths = Vec::new();
         for entry in tar::Archive::new(&layer[..]).entries().unwrap() {

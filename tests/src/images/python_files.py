@@ -1,4 +1,4 @@
-"""Prints the files of this Python and of boto3 as JSON: their paths in an image, and their paths here."""
+"""Prints the files of this Python, of boto3 and of the named packages as JSON: their paths in an image, and here."""
 
 import importlib
 import json
@@ -6,9 +6,19 @@ import sys
 import sysconfig
 from pathlib import Path
 
-PACKAGES = ["boto3", "botocore", "dateutil", "jmespath", "s3transfer", "six", "urllib3"]
+PACKAGES = ["boto3", "botocore", "dateutil", "jmespath", "s3transfer", "six", "urllib3", *sys.argv[1:]]
 SERVICES = {"dynamodb", "sts"}
-UNUSED = {"__pycache__", "site-packages", "test", "ensurepip", "idlelib", "lib2to3", "pydoc_data", "tkinter"}
+UNUSED = {
+    "__pycache__",
+    "site-packages",
+    "test",
+    "ensurepip",
+    "idlelib",
+    "lib2to3",
+    "pydoc_data",
+    "tkinter",
+    "examples",
+}
 # The interpreter finds its library relative to itself.
 LIBRARY = Path("/usr/local", sys.platlibdir, f"python{sys.version_info.major}.{sys.version_info.minor}")
 

@@ -32,32 +32,34 @@ pub(super) async fn reconcile(
     let Some(class) = classes.get_opt(class).await? else {
         return Ok(());
     };
-    if class.provisioner != PROVISIONER {
+    // The scheduler changes the claim when it has chosen a node.
+    let node = claim.annotations().get(SELECTED_NODE).filter(|node| directories.serves(node));
+    let Some(node) = node.filter(|_| class.provisioner == PROVISIONER) else {
         return Ok(());
-    }
+    };
     match &spec.volume_name {
         Some(volume) => expand(claim, volume, client).await,
-        None => provision(claim, &class, client, directories).await,
+        None => provision(claim, &class, node, client, directories).await,
     }
 }
 
 async fn provision(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
+    node: &str,
     client: &Client,
     directories: &Directories,
 ) -> Result<()> {
-    // The scheduler has not chosen a node yet. It changes the claim when it does.
-    let Some(node) = claim.annotations().get(SELECTED_NODE) else {
-        return Ok(());
-    };
     let uid = claim.uid().context("a claim without uid")?;
     let name = format!("stator-test-{uid}");
     let volumes: Api<PersistentVolume> = Api::all(client.clone());
     if volumes.get_opt(&name).await?.is_some() {
         return Ok(());
     }
-    directories.make(node, &name)?;
+    let source =
+        class.parameters.as_ref().and_then(|all| all.get("type")).map_or("local", String::as_str);
+    // Kubernetes applies no fsGroup to a hostPath, so every user may write there.
+    directories.make(node, &name, if source == "hostPath" { 0o777 } else { 0o755 })?;
     let spec = claim.spec.as_ref().context("a claim without spec")?;
     let volume = serde_json::from_value(json!({
         "apiVersion": "v1",
@@ -69,7 +71,7 @@ async fn provision(
             "volumeMode": spec.volume_mode,
             "persistentVolumeReclaimPolicy": class.reclaim_policy,
             "storageClassName": class.name_any(),
-            "local": {"path": directories.path(&name)},
+            source: {"path": directories.path(&name)},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [
                 {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]},
             ]}]}},

@@ -1,6 +1,7 @@
 //! Making and removing a volume's directory on the node where it lives.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,7 +11,7 @@ use clap::ValueEnum;
 /// Where the nodes of a cluster have their files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Where {
-    /// The nodes of the local cluster share the files of this machine.
+    /// The provisioner sees the files of the node.
     ThisMachine,
     /// Each node of kind is a Docker container with the same name.
     Docker,
@@ -21,17 +22,23 @@ pub enum Where {
 pub struct Directories {
     place: Where,
     root: PathBuf,
+    /// The only node that is served. `None` stands for all.
+    node: Option<String>,
 }
 
 impl Directories {
     /// # Errors
     ///
     /// If `root` is not absolute. A node has no working directory.
-    pub fn new(place: Where, root: PathBuf) -> Result<Self> {
+    pub fn new(place: Where, root: PathBuf, node: Option<String>) -> Result<Self> {
         if !root.is_absolute() {
             bail!("{} is not an absolute path", root.display());
         }
-        Ok(Self { place, root })
+        Ok(Self { place, root, node })
+    }
+
+    pub(super) fn serves(&self, node: &str) -> bool {
+        self.node.as_ref().is_none_or(|only| only == node)
     }
 
     pub(super) fn path(&self, volume: &str) -> PathBuf {
@@ -39,13 +46,13 @@ impl Directories {
     }
 
     /// Makes the directory if it is not there.
-    pub(super) fn make(&self, node: &str, volume: &str) -> Result<()> {
+    pub(super) fn make(&self, node: &str, volume: &str, mode: u32) -> Result<()> {
         let path = self.path(volume);
         match self.place {
-            Where::ThisMachine => {
-                fs::create_dir_all(&path).with_context(|| path.display().to_string())
-            }
-            Where::Docker => docker(node, &["mkdir", "-p"], &path),
+            Where::ThisMachine => fs::create_dir_all(&path)
+                .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(mode)))
+                .with_context(|| path.display().to_string()),
+            Where::Docker => docker(node, &["mkdir", "-p", &format!("--mode={mode:o}")], &path),
         }
     }
 
@@ -83,9 +90,9 @@ mod tests {
     fn a_directory_is_made_and_removed_twice_without_complaint() {
         let root = tempfile::tempdir().unwrap();
         let directories =
-            Directories::new(Where::ThisMachine, root.path().join("volumes")).unwrap();
+            Directories::new(Where::ThisMachine, root.path().join("volumes"), None).unwrap();
         for _ in 0..2 {
-            directories.make("node-1", "a").unwrap();
+            directories.make("node-1", "a", 0o755).unwrap();
             assert!(directories.path("a").is_dir());
         }
         fs::write(directories.path("a").join("data"), "x").unwrap();
@@ -97,6 +104,6 @@ mod tests {
 
     #[test]
     fn a_relative_root_is_refused() {
-        assert!(Directories::new(Where::ThisMachine, PathBuf::from("volumes")).is_err());
+        assert!(Directories::new(Where::ThisMachine, PathBuf::from("volumes"), None).is_err());
     }
 }

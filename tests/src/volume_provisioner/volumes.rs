@@ -28,6 +28,9 @@ pub(super) async fn reconcile(
     }
     let name = volume.name_any();
     let node = node(volume).context("a volume without a node")?;
+    if !directories.serves(&node) {
+        return Ok(());
+    }
     directories.remove(&node, &name)?;
     let volumes: Api<PersistentVolume> = Api::all(client.clone());
     volumes.delete(&name, &DeleteParams::default()).await?;

@@ -10,6 +10,7 @@ use super::endpoints::{self, Endpoint};
 use super::installation::{healthy, turn};
 use super::kubectl::{get, kubectl, run, wait_for};
 use super::machine::Machine;
+use super::undo::Undo;
 
 /// How long pods may take to start or end.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -103,7 +104,7 @@ fn primary() -> Option<String> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     let _turn = turn();
     let machine = Machine::find();
@@ -111,6 +112,7 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     wait_for("a primary", LIMIT, primary);
     let mut load = Load::start(&endpoint);
     load.undisturbed("scaling to three");
+    let growth = Undo::new(|| scale(1));
     scale(3);
     load.undisturbed("killing the primary");
 
@@ -143,7 +145,7 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     run(&mut kubectl(&["rollout", "restart", "statefulset", "default-dax"]));
     settled(2);
     load.undisturbed("scaling to one");
-    scale(1);
+    drop(growth);
     load.undisturbed("end of it");
     load.end();
     healthy();

@@ -9,6 +9,7 @@ use super::endpoints;
 use super::installation::{self, healthy, turn};
 use super::kubectl::{self, kubectl, run, try_run, wait_for};
 use super::lifecycle::{LIMIT, key};
+use super::undo::Undo;
 
 /// The objects that `helm template` renders with these settings.
 fn rendered(settings: &[&str]) -> Result<Vec<Value>, String> {
@@ -30,7 +31,7 @@ fn kinds(objects: &[Value], kind: &str) -> usize {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
 fn the_chart_renders_what_its_values_say() {
     let objects = rendered(&[]).unwrap();
     let definitions: Vec<_> =
@@ -74,7 +75,7 @@ fn defaults(settings: &[&str]) -> Value {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
 fn images_are_pulled_only_from_a_registry_that_the_values_name() {
     let operator = |settings: &[&str]| {
         let objects = rendered(settings).unwrap();
@@ -93,7 +94,7 @@ fn images_are_pulled_only_from_a_registry_that_the_values_name() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
 fn an_account_is_text_also_where_yaml_reads_a_number() {
     let account = |setting| defaults(&[setting])["storageCluster"]["accountId"].clone();
     assert_eq!(account("storageCluster.accountId=123456789012"), "123456789012");
@@ -104,7 +105,7 @@ fn an_account_is_text_also_where_yaml_reads_a_number() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
 fn the_operator_runs_as_the_values_say() {
     let objects = rendered(&[
         "enabled=true",
@@ -131,7 +132,7 @@ fn the_operator_runs_as_the_values_say() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
 fn the_values_schema_refuses_what_the_chart_does_not_know() {
     for (setting, named) in [
         ("operator.replica=1", "replica"),
@@ -149,9 +150,13 @@ fn the_values_schema_refuses_what_the_chart_does_not_know() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn an_uninstalled_chart_leaves_definitions_objects_and_a_table_that_serves() {
     let _turn = turn();
+    let absence = Undo::new(|| {
+        kubectl::apply(&installation::example());
+        installation::install_chart();
+    });
     run(Command::new("helm")
         .args(["uninstall", "stator", "--wait"])
         .args(["--namespace", installation::OPERATOR_NAMESPACE]));
@@ -162,9 +167,8 @@ async fn an_uninstalled_chart_leaves_definitions_objects_and_a_table_that_serves
     Client::new(&endpoint.url, Some(key())).call_until_ok("Scan", &request, LIMIT).await.unwrap();
     // There is no operator that could remove a finalizer.
     run(&mut kubectl(&["delete", "table", "orders", "--timeout=20s"]));
-    kubectl::apply(&installation::example());
 
-    installation::install_chart();
+    drop(absence);
     // The new operator works if it recreates what somebody deletes.
     let budget = ["poddisruptionbudget", "default-storage"];
     run(&mut kubectl(&[&["delete"][..], &budget].concat()));

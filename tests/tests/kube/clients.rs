@@ -107,7 +107,7 @@ fn stock_clients_use_the_table_through_the_database_service() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn stock_clients_use_the_table_through_the_cache_service() {
     let _turn = turn();
     let endpoint = endpoints::service("dax", 8111);
@@ -116,7 +116,7 @@ fn stock_clients_use_the_table_through_the_cache_service() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn the_tutorial_works_as_written() {
     let _turn = turn();
     let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/tutorial.py");
@@ -125,4 +125,6 @@ fn the_tutorial_works_as_written() {
     let path = std::env::join_paths(beside_python.into_iter().chain(std::env::split_paths(&path)));
     let said = run(Command::new(python()).args([script, NAMESPACE]).env("PATH", path.unwrap()));
     assert!(said.ends_with("the tutorial works as written"), "{said}");
+    run(&mut kubectl(&["annotate", "table/invoices", "services.k8s.aws/deletion-policy=delete"]));
+    run(&mut kubectl(&["delete", "table/invoices", "--timeout=60s"]));
 }

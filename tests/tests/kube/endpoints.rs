@@ -1,4 +1,4 @@
-//! Ways to Services and pods: directly if their names resolve, as in the local cluster, and otherwise by port-forward.
+//! Ways to Services and pods: directly if their names resolve, as for root on our kind clusters, and otherwise by port-forward.
 
 use std::net::ToSocketAddrs;
 

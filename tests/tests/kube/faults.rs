@@ -41,7 +41,7 @@ spec:
     )
 }
 
-struct Load {
+pub(crate) struct Load {
     table: String,
     endpoints: Vec<Endpoint>,
     workload: Workload,
@@ -62,7 +62,7 @@ fn client(endpoint: &Endpoint) -> Client {
 }
 
 impl Load {
-    async fn start(seed: u64) -> Self {
+    pub(crate) async fn start(seed: u64) -> Self {
         let table = format!("history-{seed}-{:08x}", rand::random::<u32>());
         kubectl::apply(&manifest(&table));
         kubectl::wait_condition(&format!("table/{table}"), "Ready", LIMIT);
@@ -80,7 +80,7 @@ impl Load {
         load
     }
 
-    async fn resumes(&self, after: &str) {
+    pub(crate) async fn resumes(&self, after: &str) {
         let took = self.workload.wait_for_writes(SOME_WRITES, LIMIT).await;
         match took {
             Some(took) => {
@@ -91,7 +91,7 @@ impl Load {
     }
 
     /// As [`Load::judge`], after faults that always left a majority: writes may pause only for an election.
-    async fn judge_without_outage(self) {
+    pub(crate) async fn judge_without_outage(self) {
         let gap = self.judge().await;
         assert!(gap < GAP_LIMIT, "no write was acknowledged for {gap:?}");
     }
@@ -140,15 +140,11 @@ async fn busiest_leader() -> String {
     panic!("no storage node answers its admin API\n{}", kubectl::situation());
 }
 
-fn machine() -> Machine {
-    Machine::find().expect("faults need nodes that can be touched: the local cluster or kind")
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn the_pod_that_leads_is_killed_under_load() {
     let _turn = turn();
-    let (machine, load) = (machine(), Load::start(1).await);
+    let (machine, load) = (Machine::required(), Load::start(1).await);
     for round in 1..=2 {
         let leader = busiest_leader().await;
         machine.kill_pods(std::slice::from_ref(&leader));
@@ -162,10 +158,10 @@ async fn the_pod_that_leads_is_killed_under_load() {
 #[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
 async fn a_kube_node_is_cut_off_under_load_and_healed() {
     let _turn = turn();
-    let (machine, load) = (machine(), Load::start(2).await);
+    let (machine, load) = (Machine::required(), Load::start(2).await);
     let leader = busiest_leader().await;
     let node = get(&["pod", &leader])["spec"]["nodeName"].as_str().unwrap().to_owned();
-    machine.cut(&node);
+    let cut = machine.cut(&node);
     load.resumes(&format!("the cut of {node}")).await;
     wait_for("Kubernetes to miss the node", LIMIT, || {
         let conditions = get(&["node", &node])["status"]["conditions"].clone();
@@ -173,16 +169,16 @@ async fn a_kube_node_is_cut_off_under_load_and_healed() {
         (ready["status"] == "Unknown").then_some(())
     });
     load.resumes("the node was missed").await;
-    machine.heal(&node);
+    drop(cut);
     load.resumes("the healing").await;
     load.judge_without_outage().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn all_three_pods_are_killed_at_once_under_load() {
     let _turn = turn();
-    let (machine, load) = (machine(), Load::start(3).await);
+    let (machine, load) = (Machine::required(), Load::start(3).await);
     machine.kill_pods(&pods());
     // There is no majority until the pods run again, and kubelet may wait before it restarts them.
     let took = load.workload.wait_for_writes(SOME_WRITES, LIMIT).await;
@@ -192,7 +188,7 @@ async fn all_three_pods_are_killed_at_once_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn a_changed_image_rolls_one_node_at_a_time_and_fails_no_acknowledged_write() {
     let _turn = turn();
     let load = Load::start(4).await;
@@ -224,7 +220,7 @@ async fn volumes_of(node: &str, other: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn a_node_that_loses_its_volume_under_load_is_replaced_without_help() {
     let _turn = turn();
     let load = Load::start(5).await;
@@ -277,7 +273,7 @@ fn away() -> Vec<String> {
     names.filter(|name| serving.iter().all(|pod| pod["metadata"]["name"] != **name)).collect()
 }
 
-fn started() -> BTreeSet<String> {
+pub(crate) fn started() -> BTreeSet<String> {
     let pods = get(&["pods", "--selector=stator.dev/storage-cluster=default"]);
     let pods = pods["items"].as_array().unwrap();
     pods.iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()

@@ -14,7 +14,7 @@ use super::machine::shared_directory;
 pub(crate) const OPERATOR_NAMESPACE: &str = "stator-system";
 
 /// How long the installation may take until a table serves.
-const READY_LIMIT: Duration = Duration::from_secs(180);
+pub(crate) const READY_LIMIT: Duration = Duration::from_secs(180);
 
 /// How often the operator looks at every object again. The time is short, so that a test sees several rounds.
 pub(crate) const RESYNC: Duration = Duration::from_secs(5);
@@ -65,9 +65,17 @@ pub(crate) fn chart() -> PathBuf {
 
 /// Installs the chart, or upgrades what is installed.
 pub(crate) fn install_chart() {
+    install_chart_of(&chart(), tag().as_deref());
+}
+
+fn tag() -> Option<String> {
+    std::env::var("STATOR_IMAGE_TAG").ok()
+}
+
+fn install_chart_of(chart: &Path, tag: Option<&str>) {
     let mut helm = Command::new("helm");
     helm.args(["upgrade", "--install", "stator"])
-        .arg(chart())
+        .arg(chart)
         .args(["--namespace", OPERATOR_NAMESPACE])
         .args(["--wait", "--timeout", "180s"])
         .args(["--set", &format!("operator.resyncSeconds={}", RESYNC.as_secs())]);
@@ -79,7 +87,7 @@ pub(crate) fn install_chart() {
     if let Some(store) = backup_store() {
         helm.args(["--set-json", &format!("storageCluster.backup={store}")]);
     }
-    if let Ok(tag) = std::env::var("STATOR_IMAGE_TAG") {
+    if let Some(tag) = tag {
         helm.args(["--set-string", &format!("images.tag={tag}")]);
     }
     run(&mut helm);
@@ -142,6 +150,7 @@ fn backup_volume(namespace: &str, directory: &Path) -> Value {
 
 /// Under nextest each test is a process of its own. A label on the namespace tells it that this run has installed everything.
 fn install_once_per_run() {
+    let install = || install(&chart(), tag().as_deref());
     let Ok(run_id) = std::env::var("NEXTEST_RUN_ID") else { return install() };
     let label = format!("stator-e2e-run={run_id}");
     if run(&mut kubectl::kubectl(&["get", "namespaces", "--output=name", "--selector", &label]))
@@ -152,12 +161,13 @@ fn install_once_per_run() {
     }
 }
 
-fn install() {
-    run(Command::new("helm").arg("lint").arg(chart()));
+/// Installs a chart and the example. Without `tag`, the images have that of the chart.
+pub(crate) fn install(chart: &Path, tag: Option<&str>) {
+    run(Command::new("helm").arg("lint").arg(chart));
     kubectl::apply(&restricted_namespace(OPERATOR_NAMESPACE));
     kubectl::apply(&restricted_namespace(NAMESPACE));
     backup_manifests(NAMESPACE).for_each(|manifest| kubectl::apply(&manifest));
-    install_chart();
+    install_chart_of(chart, tag);
     kubectl::apply(&example());
     // The operator makes the objects first, and their conditions later.
     for object in ["storagecluster/default", "daxcluster/default"] {

@@ -1,7 +1,7 @@
 //! The run of `docs/internals/reliability.md` on Kubernetes. The test only edits a manifest, kills containers and deletes volumes; the operator
 //! does the rest. boto3 uses the cluster's Service.
 //!
-//! `cargo xtask reliability --kubernetes` runs it, and the suite skips it. It needs the local cluster, where names of pods resolve.
+//! `cargo xtask reliability --kubernetes` runs it, and the suite skips it. It needs the network of the cluster, where names of pods resolve.
 
 mod security;
 
@@ -223,7 +223,7 @@ async fn nothing_is_lost_while_the_operator_replaces_adds_drains_and_updates_nod
     have(&racks, None);
     settled();
     let (id, secret) = root_key_of(CLUSTER);
-    let (key, machine) = (Key { id, secret }, Machine::find().unwrap());
+    let (key, machine) = (Key { id, secret }, Machine::required());
     let service = endpoints::service(&format!("{CLUSTER}-dynamodb"), 8000);
     let boto3 = Boto3::start(&python(), &service.url, &key, Some(ATTEMPTS_MAX)).await.unwrap();
     let balancer = Balancer::new(Vec::new(), 1).with_boto3(boto3);

@@ -1,88 +1,72 @@
-//! The kube nodes: causes their faults, and finds the files that they share, on the local cluster and on kind.
+//! The kube nodes of our kind clusters: their faults, and the files that they share.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
-use stator_tests::local_kubernetes::{LocalKubernetes, STATE_VARIABLE};
+use stator_tests::images::{self, Image};
+use stator_tests::kind::{Cluster, STATE_VARIABLE};
 
-use super::kubectl::{get, run, try_run};
+use super::kubectl::get;
+use super::undo::Undo;
 
-pub(crate) enum Machine {
-    /// The kube nodes run in namespaces of this machine.
-    Local(LocalKubernetes),
-    /// The kube nodes run in Docker containers with their names.
-    Kind,
-}
+pub(crate) struct Machine(Cluster);
 
 impl Machine {
-    /// Finds out where the nodes of the current cluster run; `None` if the tests have no access to them.
+    /// Returns `None` on a cluster that somebody else has made, whose nodes the tests cannot touch.
     pub(crate) fn find() -> Option<Self> {
-        if std::env::var_os(STATE_VARIABLE).is_some() {
-            return Some(Self::Local(LocalKubernetes::from_environment().unwrap()));
-        }
-        let context = try_run(Command::new("kubectl").args(["config", "current-context"]));
-        let kind = context.is_ok_and(|context| context.starts_with("kind-"));
-        kind.then_some(Self::Kind)
+        std::env::var_os(STATE_VARIABLE).map(|_| Self(Cluster::from_environment().unwrap()))
     }
 
-    /// Cuts a kube node off from all others.
-    pub(crate) fn cut(&self, node: &str) {
-        match self {
-            Self::Local(cluster) => cluster.cut(node).unwrap(),
-            Self::Kind => filter(node, "-I"),
-        }
+    #[track_caller]
+    pub(crate) fn required() -> Self {
+        Self::find().expect("this test needs a cluster of `cargo xtask local-kubernetes`")
     }
 
-    pub(crate) fn heal(&self, node: &str) {
-        match self {
-            Self::Local(cluster) => cluster.heal(node).unwrap(),
-            Self::Kind => filter(node, "-D"),
-        }
+    /// Cuts a kube node off from all others, until the result is dropped.
+    pub(crate) fn cut<'a>(&'a self, node: &'a str) -> Undo<'a> {
+        let undo = Undo::new(move || self.0.heal(node).unwrap());
+        self.0.cut(node).unwrap();
+        undo
+    }
+
+    /// Cuts a pod off from all other pods, until the result is dropped. Its kubelet still reaches it.
+    pub(crate) fn cut_pod(&self, pod: &str) -> Undo<'_> {
+        let pod = get(&["pod", pod]);
+        let filter = move |change| {
+            let (node, address) = (&pod["spec"]["nodeName"], &pod["status"]["podIP"]);
+            let rule = format!("iptables --wait {change} FORWARD -d {address} -j DROP");
+            self.0.on_node(node.as_str().unwrap(), &rule).unwrap();
+        };
+        filter("-I");
+        Undo::new(move || filter("-D"))
     }
 
     /// Kills the process in each of the pods with SIGKILL, as nearly at the same moment as a shell can.
     pub(crate) fn kill_pods(&self, pods: &[String]) {
         let containers: Vec<_> = pods.iter().map(|pod| Container::of(pod)).collect();
         std::thread::scope(|scope| {
-            for container in &containers {
-                scope.spawn(|| self.kill(container));
+            for Container { node, id } in &containers {
+                scope.spawn(|| self.0.kill_container(node, id).unwrap());
             }
         });
     }
 
-    fn kill(&self, container: &Container) {
-        match self {
-            Self::Local(cluster) => {
-                cluster.kill_container(&container.node, &container.id).unwrap();
-            }
-            Self::Kind => {
-                let kill = ["ctr", "-n", "k8s.io", "tasks", "kill", "--signal", "SIGKILL"];
-                let mut docker = Command::new("docker");
-                run(docker.args(["exec", &container.node]).args(kill).arg(&container.id));
-            }
-        }
+    /// Imports docker-archive files on every node.
+    pub(crate) fn load(&self, archives: &[PathBuf]) {
+        self.0.load_images(archives).unwrap();
+    }
+
+    /// Packs an image, and imports it on every node.
+    pub(crate) fn pack_and_load(&self, image: &Image) {
+        let folder = tempfile::tempdir().unwrap();
+        let archive = folder.path().join("image.tar");
+        images::write(image, &archive).unwrap();
+        self.load(&[archive]);
     }
 }
 
-/// A directory that every kube node has under the same path. `None` if the tests know of none.
+/// Returns a directory that every kube node has under the same path, if the tests know of one.
 pub(crate) fn shared_directory() -> Option<PathBuf> {
-    let Some(state) = std::env::var_os(STATE_VARIABLE) else {
-        return std::env::var_os("STATOR_SHARED_DIRECTORY").map(PathBuf::from);
-    };
-    // The nodes of the local cluster see the files of this machine.
-    let directory = Path::new(&state).join("shared");
-    std::fs::create_dir_all(&directory).unwrap();
-    Some(directory)
-}
-
-/// Drops all packets of a kind node except those on its own loopback interface.
-fn filter(node: &str, change: &str) {
-    for (chain, direction) in
-        [("INPUT", "-i"), ("OUTPUT", "-o"), ("FORWARD", "-i"), ("FORWARD", "-o")]
-    {
-        let rule = ["iptables", change, chain, direction, "eth0", "-j", "DROP"];
-        run(Command::new("docker").args(["exec", node]).args(rule));
-    }
+    std::env::var_os("STATOR_SHARED_DIRECTORY").map(PathBuf::from)
 }
 
 struct Container {

@@ -1,9 +1,10 @@
 //! The end-to-end suite: the chart, the operator, stock clients and faults on a real Kubernetes.
 //!
-//! It runs on any cluster that `KUBECONFIG` names, such as kind or the local cluster, if the images `local/stator-*` are
+//! It runs on any cluster that `KUBECONFIG` names, if the images `local/stator-*` are
 //! loaded there. `cargo xtask test --only kubernetes` does all of it. The tests share one installation. They run one after
 //! another in any order, and each leaves the installation healthy. They are ignored unless asked for.
 //! [`long_run`] and some other tests belong to `cargo xtask test --long`; `tools/xtask/src/kubernetes.rs` lists them.
+//! [`readme`] and [`upgrade`] install the chart themselves, so each needs a new cluster.
 //!
 //! The environment must have kubectl and helm on the `PATH`, and may set:
 //! - `STATOR_PYTHON`: a Python with the packages of `tests/requirements.txt` (default: `python3`);
@@ -12,7 +13,7 @@
 //! - `STATOR_NEXT_STORAGE_NODE_IMAGE`: another image for a rolling update. Without it, the test changes resources instead;
 //! - `STATOR_S3_ENDPOINT`: the URL at which pods reach an `s3-server` with the bucket `backups`. Tests of backups need it;
 //! - `STATOR_SHARED_DIRECTORY`: a directory that all kube nodes share, such as an `extraMount` of kind. It becomes the second backup
-//!   store. The local cluster has one by itself.
+//!   store. `cargo xtask local-kubernetes exec` sets it.
 
 #![expect(
     clippy::unwrap_used,
@@ -27,6 +28,7 @@ mod backups;
 mod cache_cluster;
 mod chart;
 mod clients;
+mod conditions;
 mod declared;
 mod endpoints;
 mod faults;
@@ -38,10 +40,15 @@ mod long_run;
 mod lost_cluster;
 mod machine;
 mod maintenance;
+mod namespace;
 mod platforms;
 mod plugin;
 mod quiet;
+mod readme;
 mod refusals;
 mod resize;
+mod sdks;
 mod sidecar;
+mod undo;
+mod upgrade;
 mod workers;

@@ -6,6 +6,7 @@ use super::endpoints;
 use super::installation::{healthy, turn};
 use super::kubectl::{self, NAMESPACE, get, kubectl, run, try_run, wait_for};
 use super::lifecycle::{LIMIT, assert_there, put};
+use super::undo::Undo;
 
 const CLUSTER: &str = "storagecluster/default";
 const B: &str = "default-storage-b-0";
@@ -49,23 +50,13 @@ fn pod(name: &str) -> Value {
     text.map(|text| serde_json::from_str(&text).unwrap()).unwrap_or_default()
 }
 
-/// Lets the cluster run again, also when the test fails.
-struct Release;
-
-impl Drop for Release {
-    fn drop(&mut self) {
-        let (fence, hibernation) = (format!("{FENCE}-"), format!("{HIBERNATION}-"));
-        if let Err(error) = try_run(&mut kubectl(&["annotate", CLUSTER, &fence, &hibernation])) {
-            eprintln!("the cluster keeps its annotations: {error}");
-        }
-    }
-}
-
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn data_outlasts_an_eviction_a_fence_and_a_hibernation() {
     let _turn = turn();
-    let release = Release;
+    let release = Undo::new(|| {
+        run(&mut kubectl(&["annotate", CLUSTER, &format!("{FENCE}-"), &format!("{HIBERNATION}-")]));
+    });
     let began = std::time::Instant::now();
     let done = |step: &str| eprintln!("{step} after {} s", began.elapsed().as_secs());
     let id = get(&[CLUSTER])["status"]["clusterId"].clone();

@@ -1,4 +1,4 @@
-# The suite's backup store, for clusters whose pods cannot reach the machine that runs the tests.
+# The suite's backup store.
 apiVersion: v1
 kind: Namespace
 metadata: {name: stator-e2e-s3}

@@ -9,6 +9,7 @@ use super::clients;
 use super::endpoints;
 use super::installation::{OPERATOR_NAMESPACE, healthy, turn};
 use super::kubectl::{NAMESPACE, apply, get, kubectl, run, try_apply, wait_condition, wait_for};
+use super::undo::Undo;
 
 /// How long a pod may take to start or to end.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -105,7 +106,7 @@ pub(crate) fn registered() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn a_pod_that_asks_has_a_cache_of_its_own() {
     let _turn = turn();
     registered();
@@ -183,7 +184,7 @@ fn a_job_with_a_cache_completes() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn a_wish_that_cannot_be_is_refused_and_who_does_not_ask_is_left_alone() {
     let _turn = turn();
     registered();
@@ -212,7 +213,7 @@ fn a_wish_that_cannot_be_is_refused_and_who_does_not_ask_is_left_alone() {
 
 /// Without an operator, pods start without a cache. When it is back with a new certificate, new pods get one again.
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 fn without_an_operator_pods_are_made_as_they_are() {
     let _turn = turn();
     registered();
@@ -222,6 +223,7 @@ fn without_an_operator_pods_are_made_as_they_are() {
         let scale = ["scale", "deployment/stator-operator", &replicas];
         run(&mut kubectl(&[&namespace[..], &scale].concat()));
     };
+    let absence = Undo::new(|| scale(1));
     scale(0);
     wait_for("a pod without a cache", LIMIT, || {
         let made = dry_run(&pod("alone", &asks()), NAMESPACE);
@@ -230,7 +232,7 @@ fn without_an_operator_pods_are_made_as_they_are() {
     let secret = ["secret", "stator-operator-webhook-tls", "--namespace", OPERATOR_NAMESPACE];
     let before = get(&secret)["data"]["tls.crt"].clone();
     run(&mut kubectl(&[&["delete"][..], &secret].concat()));
-    scale(1);
+    drop(absence);
     registered();
     assert_ne!(get(&secret)["data"]["tls.crt"], before);
     healthy();

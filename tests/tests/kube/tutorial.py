@@ -1,7 +1,7 @@
 """Follows docs/tutorials/kubernetes.md in the namespace that the argument names: tutorial.py NAMESPACE
 
 The chart is installed, the namespace exists, and kubectl and aws are on the PATH.
-A StorageCluster `default` is used if there is one. It and the Table `orders` stay, without the tutorial's item.
+A StorageCluster `default` is used if there is one. It and the Table `invoices` stay, without the tutorial's item.
 """
 
 import pathlib

@@ -50,7 +50,7 @@ async fn clean_up(database: &Database, tables: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only setup,kubernetes runs it"]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
 async fn the_example_records_sessions_that_expire_and_misses_none_during_a_pause() {
     let _turn = turn();
     registered();

@@ -126,9 +126,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     run_command(&mut bench)
 }
 
-/// Builds the etcd 3.6 that the Go module of the local Kubernetes pins. conda-forge has only 3.4.
+/// Builds the etcd 3.6 that `tests/etcd` pins. conda-forge has only 3.4.
 fn etcd() -> Result<PathBuf> {
-    let module = workspace_root().join("tests/local-kubernetes");
+    let module = workspace_root().join("tests/etcd");
     let version = fingerprint(&std::fs::read_to_string(module.join("go.mod"))?);
     let folder = cached(&format!("etcd-{version:016x}"), |folder| {
         ensure!(on_path("go"), "install Go, which builds etcd");
@@ -137,7 +137,7 @@ fn etcd() -> Result<PathBuf> {
             Command::new("go")
                 .args(["build", "-buildvcs=false", "-o"])
                 .arg(folder.join("etcd"))
-                .arg("./etcd")
+                .arg(".")
                 .env("CGO_ENABLED", "0")
                 .current_dir(&module),
         )

@@ -42,8 +42,8 @@ pub(crate) struct Options {
     /// End after the first reads and writes instead of serving until Ctrl-C.
     #[arg(long)]
     once: bool,
-    /// Run the demo on a real Kubernetes: on kind if there is Docker, else on three kubelets on this machine.
-    #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "auto")]
+    /// Run the demo on Kubernetes: on a new kind cluster, or on the current one.
+    #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "kind")]
     kubernetes: Option<Target>,
     /// Build profile of the programs: demo builds in minutes, release builds longer and makes the fastest programs.
     #[arg(long, default_value = "demo")]

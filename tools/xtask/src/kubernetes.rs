@@ -1,220 +1,170 @@
-//! The phases of `cargo xtask test` that need a Kubernetes cluster.
+//! The phases of `cargo xtask test` that need a kind cluster or a Docker engine.
 
-use std::ffi::OsStr;
-use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 
-use crate::kind::Kind;
-use crate::process::{self, PROGRAMS, cache_directory, program_path, workspace_root};
-use crate::{images, linted, nextest};
+use crate::local_kubernetes::{self, Cluster};
+use crate::process::{self, PROGRAMS, program_path, workspace_root};
+use crate::{images, linted, nextest, sdks, setup, upgrade};
 
 /// The tag of the image that the end-to-end suite rolls out.
 const NEXT: &str = "next";
+/// The tag of the images of the last release.
+const RELEASED: &str = "released";
+/// The tests that other phases run, each on a new cluster.
+const ON_OTHER_CLUSTERS: &str = "test(/^(readme|upgrade|sdks)::/)";
 /// The soak, and the test that runs nine storage nodes.
 const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
-/// Further paths and faults of features that the default run tests as well. On the local cluster they belong to the long run.
-/// Other clusters have no long run, so their suite includes them.
+/// Further paths and faults of features that the default run tests as well. They belong to the long run.
+/// That needs root, so a suite that uses port-forwards includes them.
 const FURTHER: &str = "test(/^quiet::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
     | test(through_the_database_service) | test(refusals::every_manifest) | test(lifecycle::a_storage_cluster_object) \
-    | test(sidecar::a_job) | test(workers::migrations)";
-/// The address of the control plane within the private network of the local cluster. No test cuts it off from all nodes.
-const CONTROL_ADDRESS: &str = "192.168.250.1";
+    | test(sidecar::a_job) | test(workers::migrations) | test(/^conditions::a_(deleted|cache|killed)/)";
 /// The Service in `tests/tests/kube/s3.yaml`.
 const S3_SERVICE: &str = "http://s3.stator-e2e-s3.svc:9000";
 
-/// Where the end-to-end suite runs.
+/// How the end-to-end suite reaches its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
-    /// The local Kubernetes. Needs root.
-    Local,
-    /// The local Kubernetes, treated like an outside cluster: through port-forwards, with the backup store in a pod.
-    LocalForwarded,
-    /// A new kind cluster, which is deleted at the end. Needs Docker, kind, kubectl and helm.
+    /// A new kind cluster. For root the tests run in its network, and for other users they use port-forwards.
+    #[value(alias = "local")]
     Kind,
+    /// A new kind cluster, through port-forwards also for root.
+    #[value(alias = "local-forwarded")]
+    KindForwarded,
 }
 
-/// Installs the system packages and the programs of the local cluster.
+/// Installs the programs and the node image.
 pub(crate) fn set_up() -> Result<()> {
     linted::build()?;
-    process::run(local().arg("setup"))
+    process::run(local_kubernetes::program("dev").arg("setup"))
 }
 
-/// Runs the test of the local cluster itself, and writes a JUnit report to `report`.
-pub(crate) fn test_local_cluster(report: &Path) -> Result<()> {
+/// Runs the tests of our kind clusters themselves, and writes a JUnit report to `report`.
+pub(crate) fn test_clusters(report: &Path) -> Result<()> {
     linted::build()?;
-    process::run(&mut suite("local_kubernetes", report)?).context("the local cluster's test")
+    process::run(&mut suite("kind", "test(/^clusters::/)", report)?)
 }
 
-/// Runs the end-to-end suite on a cluster of its own. The user's own local cluster is not touched.
+/// Builds the Dockerfile's targets, and starts the Compose file.
+pub(crate) fn test_docker(python: &Path, report: &Path) -> Result<()> {
+    linted::build()?;
+    process::run(suite("kind", "test(/^docker::/)", report)?.env("STATOR_PYTHON", python))
+}
+
+/// Runs the end-to-end suite on a new cluster with three zones.
 pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result<()> {
-    let mut suite = suite("kube", report)?;
-    if target == Target::Local {
-        suite.args(["--filterset", &format!("not ({LONG_RUN} | {FURTHER})")]);
-    } else {
-        suite.args(["--filterset", &format!("not {LONG_RUN}")]);
-        linted::build()?;
+    let is_forwarded = target == Target::KindForwarded || !setup::is_root();
+    let left_out =
+        if is_forwarded { LONG_RUN.to_owned() } else { format!("{LONG_RUN} | {FURTHER}") };
+    let mut suite = suite("kube", &format!("not ({ON_OTHER_CLUSTERS} | {left_out})"), report)?;
+    if is_forwarded {
+        suite.env("STATOR_PORT_FORWARD", "1");
     }
-    match target {
-        Target::Local | Target::LocalForwarded => {
-            on_local_cluster("end-to-end", target, python, &suite)
-        }
-        Target::Kind => on_kind(python, &suite, &report.with_file_name("kind-logs")),
-    }
+    in_three_zones("end-to-end", python, &[suite])
 }
 
-/// Runs the tests that the suite skips.
+/// Runs the soak, and the tests that the suite skips.
 pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
     let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
-    let mut suite = suite("kube", &report)?;
-    suite.args([
-        "--profile=long",
-        "--no-capture",
-        "--filterset",
-        &format!("{LONG_RUN} | {FURTHER}"),
-    ]);
-    on_local_cluster("reliability", Target::Local, python, suite.envs(variables.iter().copied()))
+    let mut suite = suite("kube", &format!("{LONG_RUN} | {FURTHER}"), &report)?;
+    suite.args(["--profile=long", "--no-capture"]).envs(variables.iter().copied());
+    in_three_zones("reliability", python, &[suite])
 }
 
-fn pack_images(target: Target, python: &Path) -> Result<Vec<PathBuf>> {
-    let pack = |tag: &str, folder: &str, names: &[&str]| {
-        let out = Some(workspace_root().join("target/images").join(folder));
-        images::pack(
-            &images::Options { profile: "dev".to_owned(), tag: tag.to_owned(), out },
-            names,
-        )
-    };
-    let mut archives = pack(env!("CARGO_PKG_VERSION"), "", &PROGRAMS)?;
+/// Follows the README on a new cluster of one node.
+pub(crate) fn readme(python: &Path, report: &Path) -> Result<()> {
+    linted::build()?;
+    let archives = pack("readme", env!("CARGO_PKG_VERSION"), &PROGRAMS, python)?;
+    on_new_cluster("readme", &["--one-node"], |cluster| {
+        cluster.load(&archives)?;
+        run_suite(cluster, &suite("kube", "test(/^readme::/)", report)?, python)
+    })
+}
+
+/// Upgrades the chart from the last release under writes. Then it runs each SDK in a pod.
+pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()> {
+    linted::build()?;
+    let [.., commit] = upgrade::RELEASES;
+    let release = upgrade::release_for_kubernetes(commit)?;
+    let out = workspace_root().join("target/images").join(RELEASED);
+    process::run(images::packer("dev", RELEASED, &release, &out).args(PROGRAMS))?;
+    let mut upgrade = suite("kube", "test(/^upgrade::/)", reports[0])?;
+    upgrade.env("STATOR_RELEASED_CHART", release.join("charts/stator"));
+    upgrade.env("STATOR_RELEASED_IMAGES", out);
+    let mut sdks = suite("kube", "test(/^sdks::/)", reports[1])?;
+    sdks.env("STATOR_SDKS", sdks::build_for_pods()?);
+    in_three_zones("shipped", python, &[upgrade, sdks])
+}
+
+/// Runs the suites one after another on a new cluster with this name, which has a backup store and all images.
+fn in_three_zones(name: &str, python: &Path, suites: &[Command]) -> Result<()> {
+    linted::build()?;
+    let mut archives = pack(name, env!("CARGO_PKG_VERSION"), &PROGRAMS, python)?;
     // For a rolling update: the same program in an image with another name.
-    archives.extend(pack(NEXT, NEXT, &["storage-node"])?);
-    let out = workspace_root().join("target/images/example");
-    let mut packer = images::packer("dev", "example", &process::target_directory(), &out);
-    process::run(packer.arg("session-app").env("STATOR_PYTHON", python))?;
-    archives.push(out.join("session-app.tar"));
-    if target != Target::Local {
-        archives.extend(pack("test", "test", &["s3-server"])?);
-    }
-    Ok(archives)
+    archives.extend(pack(name, NEXT, &["storage-node"], python)?);
+    archives.extend(pack(name, "example", &["session-app"], python)?);
+    archives.extend(pack(name, "test", &["s3-server"], python)?);
+    on_new_cluster(name, &[], |cluster| {
+        cluster.load(&archives)?;
+        let manifest = workspace_root().join("tests/tests/kube/s3.yaml");
+        process::run(cluster.exec("kubectl").args(["apply", "--filename"]).arg(manifest))?;
+        let wait =
+            ["rollout", "status", "deployment/s3", "--namespace=stator-e2e-s3", "--timeout=180s"];
+        process::run(cluster.exec("kubectl").args(wait))?;
+        suites.iter().try_for_each(|suite| run_suite(cluster, suite, python))
+    })
 }
 
-/// Runs `suite` on a new kind cluster. After a failure, the cluster's logs are in `logs`.
-fn on_kind(python: &Path, suite: &Command, logs: &Path) -> Result<()> {
-    let archives = pack_images(Target::Kind, python)?;
+/// Packs images into a folder of the cluster with this name, because phases run side by side.
+fn pack(cluster: &str, tag: &str, names: &[&str], python: &Path) -> Result<Vec<PathBuf>> {
+    let out = workspace_root().join("target/images").join(cluster).join(tag);
+    let mut packer = images::packer("dev", tag, &program_path("dev", ""), &out);
+    process::run(packer.args(names).env("STATOR_PYTHON", python))?;
+    Ok(names.iter().map(|name| out.join(format!("{name}.tar"))).collect())
+}
+
+/// Runs `work` on a new cluster, and deletes that. After a failure the cluster stays, and its logs are among the reports.
+fn on_new_cluster(
+    name: &str,
+    flags: &[&str],
+    work: impl FnOnce(&Cluster) -> Result<()>,
+) -> Result<()> {
     // Ctrl-C ends the running child. This process survives it, and deletes the cluster.
-    ctrlc::set_handler(|| ()).context("no signal handler")?;
-    let kind = Kind::new("e2e")?;
-    let config = workspace_root().join("tests/tests/kube/kind.yaml");
-    let outcome = kind.create(Some(&config)).and_then(|()| {
-        kind.load(&archives)?;
-        from_outside(|program| kind.command(program), suite, python).with_context(|| {
-            match kind.export_logs(logs) {
-                Ok(()) => format!("the cluster's logs are in {}", logs.display()),
-                Err(_) => "kind could not export the cluster's logs".to_owned(),
-            }
-        })
-    });
-    let deleted = kind.delete();
-    outcome.and(deleted)
-}
-
-/// Runs `suite` with no access but the kubeconfig. `command` starts a program with that kubeconfig.
-fn from_outside(command: impl Fn(&OsStr) -> Command, suite: &Command, python: &Path) -> Result<()> {
-    let kubectl = || command("kubectl".as_ref());
-    let manifest = workspace_root().join("tests/tests/kube/s3.yaml");
-    process::run(kubectl().args(["apply", "--filename"]).arg(manifest))?;
-    let wait =
-        ["rollout", "status", "deployment/s3", "--namespace=stator-e2e-s3", "--timeout=180s"];
-    process::run(kubectl().args(wait))?;
-    let mut runner = command(suite.get_program());
-    runner.env("STATOR_PORT_FORWARD", "1");
-    run_suite(runner, suite, python, S3_SERVICE)
-}
-
-/// Runs `suite` on a new local cluster with this name.
-fn on_local_cluster(name: &str, target: Target, python: &Path, suite: &Command) -> Result<()> {
-    let archives = pack_images(target, python)?;
-    let state = cache_directory()?.join(name);
-    let cluster = || {
-        let mut command = local();
-        command.arg("--state").arg(&state);
-        command
-    };
-    let inside = |program: &OsStr| {
-        let mut command = cluster();
-        command.args(["exec", "--"]).arg(program);
-        command
-    };
-    process::run(cluster().arg("down"))
-        .context("cannot remove the cluster of an earlier run that failed")?;
-    process::run(cluster().arg("up"))?;
-    let outcome = process::run(cluster().arg("load-image").args(archives)).and_then(|()| {
-        if target == Target::LocalForwarded {
-            return from_outside(inside, suite, python);
-        }
-        let store = S3Server::start(cluster(), &state.join("s3"))?;
-        run_suite(inside(suite.get_program()), suite, python, &store.endpoint)
-    });
-    if outcome.is_err() {
-        println!(
-            "the cluster and the logs of its pods stay until the next run, or until \
-             cargo xtask local-kubernetes --state {} down",
-            state.display()
-        );
-        return outcome;
+    let interrupted = process::catch_ctrl_c()?;
+    let cluster = Cluster::named(name, "dev")?;
+    cluster.down().context("cannot remove the cluster of an earlier run that failed")?;
+    let outcome = cluster.up(flags).and_then(|()| work(&cluster));
+    if outcome.is_ok() || interrupted() {
+        let deleted = cluster.down();
+        return outcome.and(deleted);
     }
-    process::run(cluster().arg("down"))
-}
-
-/// The backup store of the suite. It runs until it is dropped.
-struct S3Server {
-    process: Child,
-    endpoint: String,
-}
-
-impl S3Server {
-    /// Starts it inside `cluster`, the command of a local cluster, with the bucket `backups` in `folder`.
-    fn start(mut cluster: Command, folder: &Path) -> Result<Self> {
-        std::fs::create_dir_all(folder.join("backups")).context("cannot create the bucket")?;
-        cluster.args(["exec", "--"]).arg(program_path("dev", "s3-server")).arg(folder);
-        let process = cluster.args(["--address", CONTROL_ADDRESS]).stdout(Stdio::piped()).spawn();
-        let process = process.context("cannot start the S3 server")?;
-        let mut server = Self { process, endpoint: String::new() };
-        let output = server.process.stdout.take().context("the S3 server has no output")?;
-        let line = BufReader::new(output).lines().next().transpose()?;
-        server.endpoint = line.unwrap_or_default();
-        ensure!(!server.endpoint.is_empty(), "the S3 server has ended at its start");
-        Ok(server)
+    let logs = process::target_directory().join(format!("test-reports/{name}-logs"));
+    match cluster.export_logs(&logs) {
+        Ok(()) => println!("the cluster's logs are in {}", logs.display()),
+        Err(problem) => println!("cannot save the cluster's logs: {problem:#}"),
     }
+    println!("the cluster stays until the next run, or until {} down", cluster.typed());
+    outcome
 }
 
-impl Drop for S3Server {
-    fn drop(&mut self) {
-        if let Err(problem) = self.process.kill().and_then(|()| self.process.wait()) {
-            println!("cannot stop the S3 server: {problem}");
-        }
-    }
-}
-
-/// `runner` starts the program of `suite` with access to a cluster.
-fn run_suite(mut runner: Command, suite: &Command, python: &Path, s3_endpoint: &str) -> Result<()> {
+fn run_suite(cluster: &Cluster, suite: &Command, python: &Path) -> Result<()> {
+    let mut runner = cluster.exec(suite.get_program());
     runner.args(suite.get_args()).current_dir(workspace_root());
     for (name, value) in suite.get_envs() {
         runner.env(name, value.unwrap_or_default());
     }
-    runner.env("STATOR_PYTHON", python).env("STATOR_S3_ENDPOINT", s3_endpoint);
+    runner.env("STATOR_PYTHON", python).env("STATOR_S3_ENDPOINT", S3_SERVICE);
     runner.env("STATOR_NEXT_STORAGE_NODE_IMAGE", format!("local/stator-storage-node:{NEXT}"));
     process::run(&mut runner).context("end-to-end suite")
 }
 
-fn suite(name: &str, report: &Path) -> Result<Command> {
+fn suite(program: &str, filter: &str, report: &Path) -> Result<Command> {
     let mut command = nextest::command(report)?;
-    command.args(["--offline", "--run-ignored=only", "--status-level=pass", "--test", name]);
+    command.args(["--offline", "--run-ignored=only", "--status-level=pass", "--test", program]);
+    command.args(["--filterset", filter]);
     Ok(command)
-}
-
-fn local() -> Command {
-    Command::new(program_path("dev", "local-kubernetes"))
 }

@@ -1,12 +1,17 @@
-//! `cargo xtask local-kubernetes`: runs the program of that name in `tests/`.
+//! `cargo xtask local-kubernetes`: runs the program of that name in `tests/`, which makes kind clusters.
 
-use std::ffi::OsString;
-use std::process::Command;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::process::{build, program_path};
+use crate::process::{self, build, cache_directory, on_path, program_path};
+use crate::{images, setup};
+
+/// The name of the program.
+pub(crate) const PROGRAM: &str = "local-kubernetes";
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -18,14 +23,74 @@ pub(crate) struct Options {
 
 /// Builds the program if necessary and runs it.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    build("dev", &["local-kubernetes"])?;
+    build("dev", &[PROGRAM])?;
     // It runs in the caller's working directory, since the arguments may hold relative paths.
-    let status = Command::new(program_path("dev", "local-kubernetes"))
-        .args(&options.arguments)
-        .status()
-        .context("cannot start local-kubernetes")?;
-    if !status.success() {
-        bail!("local-kubernetes ended with {status}");
+    process::run(program("dev").args(&options.arguments))
+}
+
+/// Returns a command for the program, which must have been built.
+pub(crate) fn program(profile: &str) -> Command {
+    Command::new(program_path(profile, PROGRAM))
+}
+
+/// Checks that a cluster can start, as far as that is possible before the build. The program checks the rest.
+pub(crate) fn check_machine() -> Result<()> {
+    images::check_host()?;
+    let has_micromamba = on_path("micromamba");
+    let mut docker = Command::new("docker");
+    docker.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
+    ensure!(
+        (has_micromamba && setup::is_root())
+            || docker.status().is_ok_and(|status| status.success()),
+        "kind needs a running Docker, or else root and micromamba to start a Docker of its own; \
+         `cargo xtask test --only build,rust,conformance,conformance-cluster,dax-clients,tools` runs the tests that need no cluster"
+    );
+    if has_micromamba { Ok(()) } else { process::require(&["kind", "kubectl", "helm"]) }
+}
+
+/// A kind cluster that belongs to one command of xtask. The user's own clusters are not touched.
+pub(crate) struct Cluster {
+    state: PathBuf,
+    profile: String,
+}
+
+impl Cluster {
+    /// Creates nothing. `profile` is the one with which the program was built.
+    pub(crate) fn named(name: &str, profile: &str) -> Result<Self> {
+        Ok(Self { state: cache_directory()?.join(name), profile: profile.to_owned() })
     }
-    Ok(())
+
+    pub(crate) fn up(&self, flags: &[&str]) -> Result<()> {
+        process::run(self.command().arg("up").args(flags))
+    }
+
+    pub(crate) fn load(&self, archives: &[PathBuf]) -> Result<()> {
+        process::run(self.command().arg("load-image").args(archives))
+    }
+
+    pub(crate) fn export_logs(&self, folder: &Path) -> Result<()> {
+        process::run(self.command().arg("export-logs").arg(folder))
+    }
+
+    pub(crate) fn down(&self) -> Result<()> {
+        process::run(self.command().arg("down"))
+    }
+
+    /// Returns a command that runs `program` against this cluster.
+    pub(crate) fn exec(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = self.command();
+        command.args(["exec", "--"]).arg(program);
+        command
+    }
+
+    /// Returns what a user types before a subcommand for this cluster.
+    pub(crate) fn typed(&self) -> String {
+        format!("cargo xtask {PROGRAM} --state {}", self.state.display())
+    }
+
+    fn command(&self) -> Command {
+        let mut command = program(&self.profile);
+        command.arg("--state").arg(&self.state);
+        command
+    }
 }

@@ -17,7 +17,6 @@ mod demo;
 mod dependency_cache;
 mod fuzz;
 mod images;
-mod kind;
 mod kubernetes;
 mod linted;
 mod local_kubernetes;
@@ -62,7 +61,8 @@ enum Command {
     Package(package::Options),
     /// Publish the packages of all platforms: images and chart in a registry, and a release on GitHub.
     Publish(package::publish::Options),
-    /// Run a real Kubernetes on this machine, with three nodes in three zones (`cargo xtask local-kubernetes help`).
+    /// Run a kind cluster with three workers in three zones, with or without Docker (`cargo xtask local-kubernetes help`).
+    #[command(visible_alias = "kind")]
     LocalKubernetes(local_kubernetes::Options),
     /// Measure Stator and Redis in the same run, and write docs/internals/benchmarks.md.
     Bench(bench::Options),

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -176,6 +177,14 @@ pub(crate) fn require(programs: &[&str]) -> Result<()> {
 pub(crate) fn path_with(folder: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     Ok(std::env::join_paths([folder.to_owned()].into_iter().chain(std::env::split_paths(&path)))?)
+}
+
+/// Keeps this process alive through Ctrl-C. The returned function says whether that was pressed.
+pub(crate) fn catch_ctrl_c() -> Result<fn() -> bool> {
+    static WAS_PRESSED: AtomicBool = AtomicBool::new(false);
+    ctrlc::set_handler(|| WAS_PRESSED.store(true, Ordering::Relaxed))
+        .context("no signal handler")?;
+    Ok(|| WAS_PRESSED.load(Ordering::Relaxed))
 }
 
 /// Lines of its log that are shown when a child has ended.

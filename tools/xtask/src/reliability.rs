@@ -1,13 +1,13 @@
-//! `cargo xtask reliability`: the run of `docs/internals/reliability.md`, on processes or on the local Kubernetes.
+//! `cargo xtask reliability`: the run of `docs/internals/reliability.md`, on processes or on kind.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::process::{program_path, run as run_command};
-use crate::{kubernetes, linted, python, setup, upgrade};
+use crate::{kubernetes, linted, local_kubernetes, python, setup, upgrade};
 
 /// Flags of `cargo xtask reliability`.
 #[derive(Args)]
@@ -18,7 +18,7 @@ pub(crate) struct Options {
     /// Chooses operations and victims. Default: a random one.
     #[arg(long)]
     seed: Option<u64>,
-    /// Run on a local Kubernetes, with the operator, instead of on processes.
+    /// Run on kind, with the operator, instead of on processes. Needs root.
     #[arg(long)]
     kubernetes: bool,
     /// Begin with the nodes of this commit, such as 008d308, and upgrade them under load.
@@ -34,8 +34,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     setup::build_tools()?;
     let python = python::environment(python::TESTS)?.join("python");
     if options.kubernetes {
-        setup::for_local_kubernetes()?;
-        kubernetes::set_up()?;
+        ensure!(
+            setup::is_root(),
+            "the clients run in the cluster's network, which only root can enter"
+        );
+        local_kubernetes::check_machine()?;
         let variables =
             [("STATOR_RELIABILITY_MINUTES", &*minutes), ("STATOR_RELIABILITY_SEED", &*seed)];
         return kubernetes::long_run(&python, &variables);

@@ -3,7 +3,7 @@
 //! It is part of `cargo xtask test --long`, because the SDKs are large. They are downloaded and built in the cache folder.
 //! The conformance suite covers boto3 and the AWS CLI.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -11,7 +11,9 @@ use clap::{Args, ValueEnum};
 
 use crate::linted;
 use crate::pair::{CACHE, NODE, client_environment, ports_are_free, with_temporary};
-use crate::process::{cache_directory, cargo, on_path, run as run_command, workspace_root};
+use crate::process::{
+    cache_directory, cargo, on_path, require, run as run_command, workspace_root,
+};
 use crate::python;
 
 /// Flags of `cargo xtask sdks`.
@@ -80,6 +82,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         run_command(run.arg(KCL_SECONDS))?;
     }
     Ok(())
+}
+
+/// Builds the programs that run in pods, and returns the folder that has them.
+pub(crate) fn build_for_pods() -> Result<PathBuf> {
+    let cache = cache_directory()?.join("sdks");
+    for sdk in [Sdk::Javascript, Sdk::Go, Sdk::Java, Sdk::Rust] {
+        require(&[sdk.tool()])?;
+        sdk.build(&cache)?;
+    }
+    Ok(cache)
 }
 
 impl Sdk {

@@ -18,7 +18,7 @@ use clap::{Args, ValueEnum as _};
 use self::phase::Phase;
 use self::report::Stopwatch;
 use crate::kubernetes::Target;
-use crate::{kind, process, setup};
+use crate::{local_kubernetes, process, setup};
 
 const TARGET_VARIABLE: &str = "STATOR_TEST_ON";
 
@@ -31,8 +31,8 @@ pub(crate) struct Options {
     /// Run only these phases, of either run.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// The cluster of the phase `kubernetes`.
-    #[arg(long, value_enum, env = TARGET_VARIABLE, default_value = "local")]
+    /// How the phase `kubernetes` reaches its cluster.
+    #[arg(long, value_enum, env = TARGET_VARIABLE, default_value = "kind")]
     on: Target,
     /// Run one phase in this process. The run starts its phases with this.
     #[arg(long, value_enum, hide = true)]
@@ -47,22 +47,16 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     export(options.on)?;
     let stopwatch = Stopwatch::start();
-    let mut stages = schedule::select(options.long, &options.only);
+    let stages = schedule::select(options.long, &options.only);
+    let phases = || stages.iter().flatten().flatten();
     ensure!(
-        options.on == Target::Local
-            || stages.iter().flatten().flatten().any(|phase| *phase == Phase::Kubernetes),
+        options.on == Target::Kind || phases().any(|phase| *phase == Phase::Kubernetes),
         "--on applies to the phase kubernetes, which is not part of this run: omit --on, and unset {TARGET_VARIABLE}"
     );
-    if options.on == Target::Kind {
-        kind::check_tools()?;
-        // The tests of faults enter the nodes with it.
-        process::require(&["docker"])?;
-        stages.retain(|stage| *stage != [[Phase::Setup]]);
-    }
     setup::build_tools()?;
-    if stages.iter().flatten().flatten().any(|phase| *phase == Phase::Setup) {
+    if phases().any(|phase| phase.needs_a_cluster()) {
         // Checked before the build, which takes minutes.
-        setup::for_local_kubernetes()?;
+        local_kubernetes::check_machine()?;
     }
     let _lock = junit::clear()?;
     let outcomes = schedule::run(&stages)?;
@@ -81,7 +75,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// Puts `target` into the environment, which the phases inherit. `set_var` is unsafe, so this restarts the program if necessary.
 fn export(target: Target) -> Result<()> {
     let value = target.to_possible_value().context("a cluster without a name")?;
-    if std::env::var(TARGET_VARIABLE).as_deref().unwrap_or("local") == value.get_name() {
+    if std::env::var(TARGET_VARIABLE).as_deref().unwrap_or("kind") == value.get_name() {
         return Ok(());
     }
     let mut xtask = Command::new(std::env::current_exe()?);

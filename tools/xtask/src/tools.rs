@@ -4,12 +4,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::package::publish;
-use crate::process::{on_path, path_with, program_path, run, workspace_root};
+use crate::process::{on_path, output_of, path_with, program_path, run, workspace_root};
 use crate::setup::{self, Needed};
-use crate::{conda, python};
+use crate::{conda, local_kubernetes, python};
 
 const NEEDED: [Needed; 8] = [
     Needed {
@@ -51,7 +51,13 @@ const TYPED_PYTHON: [&[&str]; 2] = [
         "tests/conformance/test_terraform.py",
     ],
 ];
-const SCRIPTS: [&str; 5] = [
+const SCRIPTS: [&str; 11] = [
+    "tests/kind/assemble-node",
+    "tests/kind/install-engine",
+    "tests/kind/run-engine",
+    "tests/kind/node/usr/local/bin/prepare-kubelet",
+    "tests/kind/node/usr/local/bin/start-node",
+    "tests/kind/pods/etcd",
     "tools/xtask/compiler",
     "tools/packaging/set-up",
     "tools/packaging/debian/postinst",
@@ -110,17 +116,12 @@ pub(crate) fn lint() -> Result<()> {
     npm(&["run", "lint"])
 }
 
-/// The user's helm, or else that of the local Kubernetes.
+/// Returns the pinned helm, or without micromamba the user's.
 fn helm() -> Result<PathBuf> {
-    if on_path("helm") {
+    if !on_path("micromamba") {
+        ensure!(on_path("helm"), "these tests need helm, or micromamba to install it");
         return Ok("helm".into());
     }
-    let mut programs = Command::new(program_path("dev", "local-kubernetes"));
-    programs.arg("programs").stderr(std::process::Stdio::inherit());
-    let said = programs.output().context("cannot start local-kubernetes")?;
-    ensure!(
-        said.status.success(),
-        "these tests need helm, micromamba to install it, or Go to build it"
-    );
-    Ok(Path::new(String::from_utf8_lossy(&said.stdout).trim_end()).join("helm"))
+    let folder = output_of(local_kubernetes::program("dev").arg("programs"))?;
+    Ok(Path::new(folder.trim_end()).join("helm"))
 }

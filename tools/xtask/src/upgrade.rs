@@ -54,30 +54,47 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// The folder with the programs of a release. They are built once and kept.
 pub(crate) fn release(commit: &str) -> Result<PathBuf> {
     let id = commit_id(commit)?;
-    cached(&format!("release-{id}"), |kept| {
-        println!(
-            "building the programs of {commit}, which takes some minutes, and only the first time"
-        );
-        // Releases share their build directory, and so the dependencies that they have in common.
-        let _lock = lock("releases")?;
-        let target = cache_directory()?.join("releases");
-        let source = target.join("source");
-        remove_source(&source)?;
-        git(&["worktree", "add", "--detach", "--force"], &source, &[&id])?;
-        let built = build_release(&id, &source, &target);
-        remove_source(&source)?;
-        built?;
-        fs::create_dir_all(kept).context("no folder for the release")?;
+    cached(&format!("release-{id}"), |kept| build_into(kept, &id, &REPLACED))
+}
+
+/// As [`release`], with the programs of the operator's image and with `charts/stator`.
+pub(crate) fn release_for_kubernetes(commit: &str) -> Result<PathBuf> {
+    let id = commit_id(commit)?;
+    cached(&format!("release-for-kubernetes-{id}"), |kept| {
+        build_into(kept, &id, &["operator", "stator"])?;
         for program in REPLACED {
-            fs::copy(target.join("debug").join(program), kept.join(program))
-                .with_context(|| format!("{program} was not built"))?;
+            fs::copy(release(commit)?.join(program), kept.join(program)).context(program)?;
         }
-        Ok(())
+        let chart = kept.join("chart.tar");
+        git(&["archive", "--output"], &chart, &[&id, "charts/stator"])?;
+        run_command(Command::new("tar").arg("-xf").arg(chart).current_dir(kept))
     })
 }
 
+fn build_into(kept: &Path, id: &str, programs: &[&str]) -> Result<()> {
+    println!(
+        "building {} of {id}, which takes some minutes, and only the first time",
+        programs.join(" and ")
+    );
+    // Releases share their build directory, and so the dependencies that they have in common.
+    let _lock = lock("releases")?;
+    let target = cache_directory()?.join("releases");
+    let source = target.join("source");
+    remove_source(&source)?;
+    git(&["worktree", "add", "--detach", "--force"], &source, &[id])?;
+    let built = build_release(id, programs, &source, &target);
+    remove_source(&source)?;
+    built?;
+    fs::create_dir_all(kept).context("no folder for the release")?;
+    for program in programs {
+        fs::copy(target.join("debug").join(program), kept.join(program))
+            .with_context(|| format!("{program} was not built"))?;
+    }
+    Ok(())
+}
+
 /// Builds without optimisation and debug information, whatever profiles the release has: old nodes run for minutes under a light load.
-fn build_release(id: &str, source: &Path, target: &Path) -> Result<()> {
+fn build_release(id: &str, programs: &[&str], source: &Path, target: &Path) -> Result<()> {
     let manifest = source.join("Cargo.toml");
     let text = fs::read_to_string(&manifest).context("cannot read the release's manifest")?;
     let (without_profiles, _) = text.split_once("\n[profile.").unwrap_or((&text, ""));
@@ -86,7 +103,10 @@ fn build_release(id: &str, source: &Path, target: &Path) -> Result<()> {
     fs::write(&manifest, format!("{without_profiles}\n{profiles}"))
         .context("cannot write the release's manifest")?;
     let mut build = cargo(&["build", "--bins"]);
-    build.args(["-p", "stator-storage-node", "-p", "stator-dax-proxy"]);
+    for program in programs {
+        let prefix = if *program == "stator" { "" } else { "stator-" };
+        build.arg(format!("--package={prefix}{program}"));
+    }
     let [first_release, ..] = RELEASES;
     if id.starts_with(first_release) {
         // The lock file has these crates, so cargo keeps all its versions. `--locked` would refuse their new dependent.

@@ -8,12 +8,8 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 
 use super::Serving;
-use crate::kind::{self, Kind};
-use crate::process::{
-    OwnedChild, PROGRAMS, build, cache_directory, on_path, output_of, program_path, require, run,
-    workspace_root,
-};
-use crate::{images, setup};
+use crate::process::{OwnedChild, PROGRAMS, build, output_of, require, run, workspace_root};
+use crate::{images, local_kubernetes};
 
 const NAMESPACE: &str = "stator-demo";
 const TAG: &str = "demo";
@@ -24,11 +20,8 @@ const WAIT: &str = "--timeout=300s";
 /// Which cluster the demo uses.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
-    /// kind if there is Docker, else local.
-    Auto,
-    /// Three kubelets in namespaces on this machine. Needs Linux and root.
-    Local,
-    /// A new kind cluster, which is removed at the end.
+    /// A new kind cluster with one node, which is removed at the end.
+    #[value(alias = "auto", alias = "local")]
     Kind,
     /// The cluster of the present KUBECONFIG. Its nodes must have the images already.
     Current,
@@ -36,17 +29,9 @@ pub(crate) enum Target {
 
 /// A cluster and how to run programs against it.
 enum Cluster {
-    Local(Local),
-    Kind(Kind),
+    Kind(local_kubernetes::Cluster),
     /// The context that was current at the start. The user may switch to another one meanwhile.
     Context(String),
-}
-
-struct Local {
-    /// Folder for the cluster's files. The user's own local cluster has another one.
-    state: PathBuf,
-    /// The program that runs the cluster. It is built together with the images.
-    program: PathBuf,
 }
 
 /// Installs everything, writes and reads, serves, and removes the cluster that it has created.
@@ -63,7 +48,7 @@ pub(super) fn demo(
     } else {
         build(
             profile,
-            &[&PROGRAMS[..], &[images::WORKER, images::PACKER, "local-kubernetes"]].concat(),
+            &[&PROGRAMS[..], &[images::WORKER, images::PACKER, local_kubernetes::PROGRAM]].concat(),
         )?;
         println!("packing images");
         let options =
@@ -79,34 +64,15 @@ pub(super) fn demo(
     outcome.and(down)
 }
 
-fn has_kind() -> bool {
-    let mut docker = Command::new("docker");
-    docker.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
-    on_path("kind") && docker.status().is_ok_and(|status| status.success())
-}
-
-impl Local {
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
-        command.arg("--state").arg(&self.state);
-        command
-    }
-}
-
 impl Cluster {
     /// Checks what the cluster needs of this machine, and creates nothing.
     fn choose(target: Target, profile: &str) -> Result<Self> {
         match target {
-            Target::Auto if has_kind() => Self::choose(Target::Kind, profile),
-            Target::Auto | Target::Local => {
-                println!("the cluster is three kube nodes in namespaces of this machine");
-                setup::for_local_kubernetes()?;
-                let program = program_path(profile, "local-kubernetes");
-                Ok(Self::Local(Local { state: cache_directory()?.join("demo"), program }))
-            }
             Target::Kind => {
-                kind::check_tools()?;
-                Kind::new("demo").map(Self::Kind)
+                local_kubernetes::check_machine()?;
+                // Demos can run side by side.
+                let name = format!("demo-{}", std::process::id());
+                local_kubernetes::Cluster::named(&name, profile).map(Self::Kind)
             }
             Target::Current => {
                 require(&["kubectl", "helm"])?;
@@ -116,15 +82,10 @@ impl Cluster {
         }
     }
 
-    /// A command that can reach the cluster. On a local cluster it can also resolve the names of Services.
+    /// Returns a command that can reach the cluster.
     fn command(&self, program: &str) -> Command {
         match self {
-            Self::Local(local) => {
-                let mut command = local.command();
-                command.args(["exec", "--", program]);
-                command
-            }
-            Self::Kind(kind) => kind.command(program),
+            Self::Kind(kind) => kind.exec(program),
             Self::Context(context) => {
                 let mut command = Command::new(program);
                 command.env("HELM_KUBECONTEXT", context);
@@ -142,12 +103,7 @@ impl Cluster {
 
     fn up(&self, archives: &[PathBuf]) -> Result<()> {
         match self {
-            Self::Local(local) => {
-                run(local.command().arg("setup"))?;
-                run(local.command().arg("up"))?;
-                run(local.command().arg("load-image").args(archives))
-            }
-            Self::Kind(kind) => kind.create(None).and_then(|()| kind.load(archives)),
+            Self::Kind(kind) => kind.up(&["--one-node"]).and_then(|()| kind.load(archives)),
             Self::Context(_) => Ok(()),
         }
     }
@@ -172,9 +128,6 @@ impl Cluster {
         } else {
             helm.args(["--set", &format!("images.tag={TAG}")]);
         }
-        if matches!(self, Self::Kind(_)) {
-            helm.args(["--set", "storageCluster.podAntiAffinityType=preferred"]);
-        }
         run(&mut helm)?;
         println!(
             "waiting until the table is Ready (storage nodes, certificates and cache start now)"
@@ -198,7 +151,7 @@ impl Cluster {
         serving: &Serving<'_>,
     ) -> Result<()> {
         let mut forward = Vec::new();
-        let endpoint = if matches!(self, Self::Local(_)) {
+        let endpoint = if self.resolves_services() {
             format!("http://dax.{NAMESPACE}.svc.cluster.local:8111")
         } else {
             forward.push(self.forward()?);
@@ -223,16 +176,17 @@ impl Cluster {
         println!("  DynamoDB API, cached  {endpoint}");
         println!("  key                   kubectl --namespace {NAMESPACE} get secret default-root");
         if let Self::Kind(kind) = self {
-            println!("  for kubectl           export KUBECONFIG={}", kind.kubeconfig().display());
-        }
-        if let Self::Local(local) = self {
-            println!(
-                "  a shell inside        cargo xtask local-kubernetes --state {} exec -- bash",
-                local.state.display()
-            );
+            println!("  a shell with kubectl  {} exec -- bash", kind.typed());
         }
         println!("edit {} to change the table", manifest.display());
         serving.serve(&mut forward, &|| self.apply(manifest))
+    }
+
+    /// Returns whether commands run in the cluster's network, as those of root do on kind.
+    fn resolves_services(&self) -> bool {
+        let Self::Kind(kind) = self else { return false };
+        output_of(kind.exec("getent").args(["hosts", "kubernetes.default.svc.cluster.local"]))
+            .is_ok()
     }
 
     fn forward(&self) -> Result<OwnedChild> {
@@ -267,8 +221,7 @@ impl Cluster {
             println!("\nremoving the cluster with its data");
         }
         match self {
-            Self::Local(local) => run(local.command().arg("down")),
-            Self::Kind(kind) => kind.delete(),
+            Self::Kind(kind) => kind.down(),
             Self::Context(_) => {
                 println!("the chart and namespace {NAMESPACE} stay in your cluster");
                 Ok(())

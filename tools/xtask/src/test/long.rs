@@ -10,7 +10,7 @@ use crate::process::{
     AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, run, target_directory,
     workspace_root,
 };
-use crate::{conda, dependency_cache, nextest, python, sdks, setup, tools, upgrade};
+use crate::{conda, dependency_cache, kubernetes, nextest, python, sdks, setup, tools, upgrade};
 
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
@@ -126,7 +126,9 @@ pub(super) fn remainder() -> Result<()> {
 }
 
 pub(super) fn releases() -> Result<()> {
-    upgrade::RELEASES.into_iter().try_for_each(|commit| upgrade::release(commit).map(drop))
+    upgrade::RELEASES.into_iter().try_for_each(|commit| upgrade::release(commit).map(drop))?;
+    let [.., last] = upgrade::RELEASES;
+    upgrade::release_for_kubernetes(last).map(drop)
 }
 
 pub(super) fn upgrade() -> Result<()> {
@@ -158,6 +160,14 @@ pub(super) fn regions() -> Result<()> {
 
 pub(super) fn kubernetes_soak() -> Result<()> {
     xtask(&["reliability", "--kubernetes", "--minutes=2", "--seed=1"])
+}
+
+pub(super) fn shipped() -> Result<()> {
+    let python = python::environment(python::TESTS)?.join("python");
+    let docker = kubernetes::test_docker(&python, &junit::file("docker"));
+    let reports = ["chart-upgrade", "sdk-pods"].map(junit::file);
+    let on_kind = kubernetes::upgrade_and_sdks(&python, reports.each_ref().map(AsRef::as_ref));
+    docker.and(on_kind)
 }
 
 pub(super) fn stores() -> Result<()> {

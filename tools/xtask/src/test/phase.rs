@@ -13,7 +13,7 @@ pub(super) enum Phase {
     Build,
     /// Fetch what the other phases need, beside the build. Without this phase, each fetches its own.
     Downloads,
-    /// Install the packages and programs of the local Kubernetes.
+    /// Install kind and its node image, and a Docker if the machine has none.
     Setup,
     /// Unit, property, simulation and integration tests.
     Rust,
@@ -25,8 +25,10 @@ pub(super) enum Phase {
     DaxClients,
     /// The console in Chromium, the command line, alerts in Prometheus, packages, the demo, examples and tutorials.
     Tools,
-    /// The end-to-end suite, on the cluster that `--on` selects.
+    /// The end-to-end suite, on kind with three zones.
     Kubernetes,
+    /// The README's commands and manifests, on kind with one node.
+    Readme,
     /// Long: the tests that `rust`, `conformance-cluster` and `tools` leave out, unless another phase has them.
     Remainder,
     /// Long: licences, bans and sources of dependencies.
@@ -59,9 +61,11 @@ pub(super) enum Phase {
     Regions,
     /// Long: the AWS SDKs, the Kinesis Client Library, and the DAX clients under TLS and with three cache nodes.
     Sdks,
-    /// Long: the local Kubernetes itself survives faults and leaves nothing behind.
+    /// Long: our kind clusters themselves survive faults, and leave nothing behind.
     LocalKubernetes,
-    /// Long: the reliability run on the local Kubernetes in short form, and the tests that `kubernetes` leaves out.
+    /// Long: the Dockerfile, the Compose file, an upgrade of the chart from the last release, and the SDKs in pods.
+    Shipped,
+    /// Long: the reliability run on kind in short form, and the tests that `kubernetes` leaves out.
     KubernetesSoak,
     /// Long: `cargo xtask demo` with its own build, which leaves out the Kubernetes parts.
     Demo,
@@ -70,6 +74,11 @@ pub(super) enum Phase {
 impl Phase {
     pub(super) fn name(self) -> String {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    pub(super) fn needs_a_cluster(self) -> bool {
+        use Phase::{Kubernetes, KubernetesSoak, LocalKubernetes, Readme, Setup, Shipped};
+        matches!(self, Setup | Kubernetes | Readme | LocalKubernetes | Shipped | KubernetesSoak)
     }
 
     pub(super) fn run(self, target: kubernetes::Target) -> Result<()> {
@@ -83,6 +92,7 @@ impl Phase {
             Self::DaxClients => suites::dax_python().and_then(|()| dax_clients::run_once()),
             Self::Tools => suites::tools(),
             Self::Kubernetes => suites::kubernetes(target),
+            Self::Readme => suites::readme(),
             Self::Remainder => long::remainder(),
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),
@@ -99,9 +109,8 @@ impl Phase {
             Self::TriggerTargets => long::trigger_targets(),
             Self::IncrementalExports => long::incremental_exports(),
             Self::Sdks => sdks::run(&sdks::Options::default()).and_then(|()| dax_clients::run()),
-            Self::LocalKubernetes => {
-                kubernetes::test_local_cluster(&junit::file("local-kubernetes"))
-            }
+            Self::LocalKubernetes => kubernetes::test_clusters(&junit::file("local-kubernetes")),
+            Self::Shipped => long::shipped(),
             Self::KubernetesSoak => long::kubernetes_soak(),
             Self::Demo => long::demo(),
         }

@@ -20,7 +20,7 @@ pub(super) struct Times {
     pub(super) processor: Option<Duration>,
 }
 
-/// Measures the processor time of the whole machine. No phase counts the local Kubernetes, whose processes are detached.
+/// Measures the processor time of the whole machine. No phase counts its kind cluster, whose processes belong to Docker.
 pub(super) struct Stopwatch {
     start: Instant,
     busy: Option<Duration>,

@@ -21,22 +21,24 @@ const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
 
 /// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
 const DEFAULT: &[&[Phase]] =
-    &[&[Kubernetes, Rust], &[Tools, DaxClients], &[Conformance, ConformanceCluster]];
+    &[&[Kubernetes, Rust], &[Tools, DaxClients], &[Conformance, ConformanceCluster, Readme]];
 /// `Engine` needs the disk and `KubernetesSoak` both cores, so they run beside a phase that only waits. A low priority does not yield
 /// to pods, because they have control groups of their own.
 ///
 /// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Endurance` and `Remainder` share one, because both have
 /// tests that fill two cores. The phases that need a result of [`COMPUTING`] are last in their lanes.
 ///
-/// `Demo` runs alone: its build fills both cores, and at a low priority its programs would time out.
-const LONG: [&[&[Phase]]; 3] = [
+/// `Shipped` and `LocalKubernetes` have a stage of their own, for their clusters. `Demo` runs alone:
+/// its build fills both cores, and at a low priority its programs would time out.
+const LONG: [&[&[Phase]]; 4] = [
     &[&[Engine, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
         &[Unrest, Endurance, Remainder, Upgrade],
-        &[Regions, LocalKubernetes, Soaks, Sdks],
+        &[Regions, Soaks, Sdks],
     ],
+    &[&[Shipped], &[LocalKubernetes]],
     &[&[Demo]],
 ];
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.

@@ -58,3 +58,7 @@ pub(super) fn kubernetes(target: kubernetes::Target) -> Result<()> {
     let python = python::environment(python::TESTS)?.join("python");
     kubernetes::end_to_end(target, &python, &junit::file("kubernetes"))
 }
+
+pub(super) fn readme() -> Result<()> {
+    kubernetes::readme(&python::environment(python::TESTS)?.join("python"), &junit::file("readme"))
+}

@@ -1,0 +1,99 @@
+//! The README's section on Kubernetes works as written, on a default kind cluster of one node.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use stator_tests::images;
+
+use super::clients::python;
+use super::conditions::{reason, without_alarm};
+use super::kubectl::{NAMESPACE, apply, get, is_settled, kubectl, run, wait_condition, wait_for};
+use super::machine::Machine;
+
+const README: &str = include_str!("../../../README.md");
+const LIMIT: Duration = Duration::from_secs(420);
+
+/// Returns the code blocks of the section, in this language.
+fn blocks(language: &str) -> Vec<&'static str> {
+    let (_, section) = README.split_once("\n## On Kubernetes\n").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let blocks = section.split("```").skip(1).step_by(2);
+    blocks.filter_map(|block| block.strip_prefix(language)).collect()
+}
+
+fn objects(manifest: &str) -> Vec<Value> {
+    let documents = serde_yaml_ng::Deserializer::from_str(manifest);
+    documents.map(|document| Value::deserialize(document).unwrap()).collect()
+}
+
+fn await_ready(name: &str) {
+    without_alarm(name, LIMIT, || is_settled(&[name]));
+}
+
+#[test]
+#[ignore = "needs a new Kubernetes cluster; cargo xtask test --only readme runs it"]
+fn the_readme_works_as_written_on_one_node() {
+    assert_eq!(get(&["nodes"])["items"].as_array().unwrap().len(), 1);
+    // xtask has done what the lines before this one do.
+    let commands = blocks("sh").concat();
+    let install = commands.lines().find(|line| line.starts_with("helm install")).unwrap();
+    assert!(!install.contains("--set"), "{install}");
+    run(Command::new("sh").args(["-c", install]).current_dir(env!("STATOR_WORKSPACE")));
+    run(&mut kubectl(&["create", "namespace", NAMESPACE]));
+
+    let mut kinds = Vec::new();
+    for manifest in blocks("yaml") {
+        let object = objects(manifest).pop().unwrap();
+        let kind = object["kind"].as_str().unwrap().to_owned();
+        let name = format!("{kind}/{}", object["metadata"]["name"].as_str().unwrap());
+        if kind == "Pod" {
+            let image = object["spec"]["containers"][0]["image"].as_str().unwrap();
+            Machine::required().pack_and_load(&images::aws_cli(&python(), image).unwrap());
+        }
+        apply(manifest);
+        if kind == "Pod" {
+            wait_for(&name, LIMIT, || {
+                (get(&[&name])["status"]["phase"] == "Succeeded").then_some(())
+            });
+            assert!(!get(&[&name]).to_string().contains("AWS_SECRET_ACCESS_KEY"));
+            let answer: Value = serde_json::from_str(&run(&mut kubectl(&["logs", &name]))).unwrap();
+            assert_eq!(answer["Count"], 0, "{answer}");
+        } else {
+            await_ready(&name);
+        }
+        eprintln!("{name} is done");
+        kinds.push(kind);
+    }
+    assert_eq!(kinds, ["Table", "Pod", "Backup", "GlobalTable"]);
+    let relaxed = reason(&get(&["storagecluster/default"]), "SpreadRelaxed");
+    assert!(relaxed.as_ref().is_some_and(|said| said.starts_with("OneKubeNode")), "{relaxed:?}");
+    let warnings = "--field-selector=type=Warning,involvedObject.apiVersion=stator.dev/v1alpha1";
+    let warnings =
+        run(&mut kubectl(&["get", "events", warnings, "--output=jsonpath={.items[*].reason}"]));
+    assert_eq!(warnings, "");
+
+    a_cluster_that_waits_for_machines_can_be_corrected();
+}
+
+fn a_cluster_that_waits_for_machines_can_be_corrected() {
+    let cluster = |spread| {
+        let spec = json!({"podAntiAffinityType": spread, "resources": {"requests": {"cpu": "1m"}}});
+        json!({"apiVersion": "stator.dev/v1alpha1", "kind": "StorageCluster", "metadata": {"name": "strict"}, "spec": spec}).to_string()
+    };
+    apply(&cluster("required"));
+    wait_for("one running pod, and the name of the setting", LIMIT, || {
+        let said = get(&["storagecluster/strict"])["status"]["conditions"].to_string();
+        let running = [
+            "pods",
+            "--selector=stator.dev/storage-cluster=strict",
+            "--field-selector=status.phase=Running",
+        ];
+        (said.contains("podAntiAffinityType") && get(&running)["items"][0].is_object())
+            .then_some(())
+    });
+    apply(&cluster("preferred"));
+    // The scheduler by itself retries a pending pod after five minutes.
+    wait_condition("storagecluster/strict", "Ready", Duration::from_secs(240));
+}
