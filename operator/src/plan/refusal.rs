@@ -35,6 +35,8 @@ pub enum Needs {
     Store,
     /// Both, as a restore does.
     ManifestAndStore,
+    /// A key of Vault or KMS. The cluster may lack the service, or the service the key.
+    KeyService,
 }
 
 /// The health after a request to `cluster` has failed. `planned` is the health after its success.
@@ -53,7 +55,8 @@ pub fn health(
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let status = cluster.status.as_ref();
     let holds = |kind| find(&status?.conditions, kind).filter(|found| found.is_true());
-    let (is_invalid, needs_store) = (error.is("ValidationException"), needs != Needs::Manifest);
+    let is_invalid = error.is("ValidationException");
+    let needs_store = matches!(needs, Needs::Store | Needs::ManifestAndStore);
     if is_invalid && needs_store && cluster.spec.backup.is_none() {
         return recoverable(NO_STORE, format!("StorageCluster {name} has no spec.backup: {error}"));
     }
@@ -67,7 +70,7 @@ pub fn health(
         return Health::Progressing { available, reason: WAITING, message };
     }
     let is_well = holds(DEGRADED).is_none() && !(needs_store && holds(BACKUPS_DEGRADED).is_some());
-    if is_invalid && is_well && needs != Needs::Store {
+    if is_invalid && is_well && matches!(needs, Needs::Manifest | Needs::ManifestAndStore) {
         return Health::Terminal { available, reason: "Refused", message: error.to_string() };
     }
     recoverable("Refused", error.to_string())
@@ -107,6 +110,7 @@ mod tests {
             (Needs::ManifestAndStore, &well, 2, 30, waits),
             (Needs::ManifestAndStore, &warned, 2, 99, recoverable),
             (Needs::Store, &well, 2, 99, recoverable),
+            (Needs::KeyService, &well, 2, 99, recoverable),
         ] {
             let mut cluster: StorageCluster = from_value(json!({
                 "metadata": {"generation": 2}, "spec": {"backup": {"destination": "s3://b"}},

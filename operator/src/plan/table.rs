@@ -142,6 +142,8 @@ impl TableStep {
             Self::Update { change: TableChange::Recovery { enabled: true, .. }, .. } => {
                 Needs::Store
             }
+            Self::Create(spec) if spec.key_name().is_some() => Needs::KeyService,
+            Self::Update { change: TableChange::Key(Some(_)), .. } => Needs::KeyService,
             _ => Needs::Manifest,
         }
     }
