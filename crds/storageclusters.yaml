@@ -226,7 +226,7 @@ spec:
                       volumeClaimName:
                         description: |-
                           PersistentVolumeClaim of this namespace for the destination `file:///backup-copies`. All storage nodes mount it, so it needs
-                          the access mode ReadWriteMany.
+                          the access mode ReadWriteMany. With the condition `SpreadRelaxed`, ReadWriteOnce is enough.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -303,7 +303,7 @@ spec:
                   volumeClaimName:
                     description: |-
                       PersistentVolumeClaim of this namespace for the destination `file:///backups`. All storage nodes mount it, so it needs the
-                      access mode ReadWriteMany.
+                      access mode ReadWriteMany. With the condition `SpreadRelaxed`, ReadWriteOnce is enough.
                     maxLength: 253
                     minLength: 1
                     type: string

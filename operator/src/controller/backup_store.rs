@@ -4,14 +4,17 @@
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
 use kube::Api;
 
-use super::{Context, ReconcileError};
+use super::{
+    Context, ReconcileError,
+    placement::{self, Age},
+};
 use crate::{
     crd::{
         StorageCluster,
         backup_store::{BackupStore, CertificateAuthority},
     },
     names::StorageNames,
-    plan::volumes::shared_claim_trouble,
+    plan::{spread::Spread, volumes::shared_claim_trouble},
     size::Size,
 };
 
@@ -24,7 +27,10 @@ pub(super) async fn trouble(
     let Some(store) = &cluster.spec.backup else {
         return Ok(None);
     };
-    let pods = Size::of(&cluster.spec).pods(names).len();
+    let has_status = cluster.status.as_ref().is_some_and(|status| status.image.is_some());
+    let age = if has_status { Age::Formed } else { Age::New };
+    let (_, spread) = Box::pin(placement::decide(cluster, age, context)).await?;
+    let pods = (Size::of(&cluster.spec).pods(names).len(), spread);
     let namespace = names.namespace.as_str();
     if let Some(trouble) = trouble_of(store, "spec.backup", namespace, pods, context).await? {
         return Ok(Some(trouble));
@@ -52,7 +58,7 @@ async fn trouble_of(
     store: &BackupStore,
     field: &str,
     namespace: &str,
-    pods: usize,
+    pods: (usize, Option<Spread>),
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
     let has_comma = |(key, value): &(&String, &String)| key.contains(',') || value.contains(',');

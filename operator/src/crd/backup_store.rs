@@ -64,7 +64,7 @@ pub struct BackupStore {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_authority: Option<CertificateAuthority>,
     /// PersistentVolumeClaim of this namespace for the destination `file:///backups`. All storage nodes mount it, so it needs the
-    /// access mode ReadWriteMany.
+    /// access mode ReadWriteMany. With the condition `SpreadRelaxed`, ReadWriteOnce is enough.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub volume_claim_name: Option<String>,

@@ -134,3 +134,23 @@ async fn a_cluster_that_waits_for_machines_names_the_setting() {
     let (_, message) = world.ready(STORAGE);
     assert!(message.contains("spec.podAntiAffinityType: preferred"), "{message}");
 }
+
+#[tokio::test]
+async fn only_a_cluster_on_one_kube_node_backs_up_to_a_claim_for_one_machine() {
+    for (kube_nodes, mode, is_accepted) in
+        [(1, "ReadWriteOnce", true), (1, "ReadWriteOncePod", false), (3, "ReadWriteOnce", false)]
+    {
+        let world = world_of(kube_nodes);
+        let claim = json!({"metadata": {"name": "backups"}, "spec": {"accessModes": [mode]}});
+        world.api.put("/api/v1/namespaces/shop/persistentvolumeclaims/backups", claim);
+        let backup = json!({"destination": "file:///backups", "volumeClaimName": "backups"});
+        world.apply(
+            STORAGE,
+            "StorageCluster",
+            json!({"podAntiAffinityType": "auto", "backup": backup}),
+        );
+        world.passes(3).await;
+        let reason = &world.condition(STORAGE, "Ready")["reason"];
+        assert_eq!(reason != "BackupStoreNotUsable", is_accepted, "{mode} on {kube_nodes}");
+    }
+}
