@@ -12,9 +12,16 @@ use crate::crd::condition::{AVAILABLE, Condition, DEGRADED, find};
 /// Longer than a pod takes to be replaced, and than a DNS cache keeps a name (30 seconds).
 pub const GRACE: Duration = Duration::from_secs(60);
 
-/// The reasons while a pod is replaced, or a Service does not lead to its pods yet.
-const OUTAGES: [&str; 5] =
-    ["StorageUnreachable", "NodeNotReady", "Unreachable", "WorkerNotReady", "StatusUnknown"];
+/// The reasons while a pod is replaced, a Service does not lead to its pods yet, or two Regions are being paired.
+const OUTAGES: [&str; 7] = [
+    "StorageUnreachable",
+    "NodeNotReady",
+    "Unreachable",
+    "WorkerNotReady",
+    "StatusUnknown",
+    "PeerUnreachable",
+    "WritesNotReplicated",
+];
 /// The reasons while objects that were applied together appear one by one. They are no excuse for an object that has served.
 const ABSENCES: [&str; 4] =
     ["StorageClusterNotFound", "TableNotFound", "NoTables", "WaitingForBackup"];
