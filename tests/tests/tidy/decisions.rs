@@ -33,6 +33,8 @@ const ALLOWED: &[&str] = &[
     r#"("The specified blob does not exist")"#,
     r#"("<Code>")"#,
     "(STATUS_MARK)",
+    "(KEPT_AWAY)",
+    r#"("anti-affinity")"#,
     // DynamoDB's text, which has no error code of its own. The conformance suite pins it.
     r#"("already encrypted with given KMSMasterKeyId")"#,
     // The fixed texts of releases 0.1 and 0.2.
