@@ -243,8 +243,9 @@ async fn create_state_table(
         Err(error) => Err(error),
     };
     Ok(match created {
-        Ok(()) => starting("the state table is being created"),
-        Err(error) => unreadable(&error),
+        // The reconcile of another worker may have been first.
+        Err(error) if !error.is("ResourceInUseException") => unreadable(&error),
+        _ => starting("the state table is being created"),
     })
 }
 

@@ -66,7 +66,9 @@ pub fn health(
     let is_settling =
         is_invalid && needs_store && holds(READY).is_some_and(|ready| grace::is_recent(ready, now));
     if is_changing || is_settling {
-        let message = format!("StorageCluster {name} is being changed, and answers {error}");
+        let message = format!(
+            "waiting until StorageCluster {name} has been changed; until then it answers {error}"
+        );
         return Health::Progressing { available, reason: WAITING, message };
     }
     let is_well = holds(DEGRADED).is_none() && !(needs_store && holds(BACKUPS_DEGRADED).is_some());

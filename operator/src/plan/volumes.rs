@@ -57,8 +57,8 @@ pub fn shared_claim_trouble(
     let is_enough = is_shared || (pods == 1 && modes.iter().any(|mode| mode != "ReadOnlyMany"));
     (!is_enough).then(|| {
         format!(
-            "{field}: {pods} storage nodes on different Kubernetes nodes write to the PersistentVolumeClaim {name}, so it needs \
-             the access mode ReadWriteMany, and has {}",
+            "{field}: {pods} storage nodes write to the PersistentVolumeClaim {name}, so it needs the access mode ReadWriteMany, and \
+             has {}. If Kubernetes had only one node when the cluster was created, set spec.podAntiAffinityType: auto instead",
             modes.join(", ")
         )
     })
@@ -78,6 +78,9 @@ mod tests {
         assert_eq!(trouble(Some(&["ReadWriteMany"]), 3), None);
         assert_eq!(trouble(Some(&["ReadWriteOnce"]), 1), None);
         assert!(trouble(Some(&["ReadWriteOnce"]), 3).unwrap().contains("has ReadWriteOnce"));
+        assert!(
+            trouble(Some(&["ReadWriteOnce"]), 3).unwrap().contains("podAntiAffinityType: auto")
+        );
         assert!(trouble(Some(&["ReadOnlyMany"]), 1).is_some());
         assert!(trouble(None, 3).unwrap().contains("there is no PersistentVolumeClaim shared"));
     }

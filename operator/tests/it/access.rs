@@ -312,7 +312,8 @@ async fn a_pod_without_a_grant_is_admitted_with_a_warning_that_names_it() {
     check(&plain, Some(remedy)).await;
     world.grant(Some("read")).await;
     check(&plain, None).await;
-    check(&json!({"stator.dev/identity": "blue"}), Some("no Table uses StorageCluster blue")).await;
+    let mistyped = "no Table uses StorageCluster blue; check the pod's annotation, because the Tables of this namespace use default";
+    check(&json!({"stator.dev/identity": "blue"}), Some(mistyped)).await;
 
     check(&with_role, Some("no Role has the IAM name reports")).await;
     let spec = |account: &str| json!({"name": "reports", "stator": {"serviceAccounts": [account]}});

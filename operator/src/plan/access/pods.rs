@@ -3,6 +3,8 @@
 //! Such a pod either does not start, because a cluster gets its ConfigMap with its first grant, or is denied its role. Neither error
 //! names the grant.
 
+use std::collections::BTreeSet;
+
 use kube::ResourceExt as _;
 
 use super::{Entity, wanted::role_entity};
@@ -70,13 +72,24 @@ impl Grantors {
         if grants.any(|grant| grant.service_account == *account) {
             return None;
         }
-        let place = match tables.map(Table::name_any).min() {
-            Some(table) => format!(", such as {table}"),
-            None => format!("; no Table uses StorageCluster {cluster} yet"),
+        let Some(table) = tables.map(Table::name_any).min() else {
+            let used: BTreeSet<_> =
+                self.tables.iter().map(|table| table.spec.storage_cluster()).collect();
+            let remedy = if used.is_empty() {
+                format!(
+                    "create one with {{serviceAccount: {account}, level: read}} in spec.stator.access"
+                )
+            } else {
+                format!(
+                    "check the pod's annotation, because the Tables of this namespace use {}",
+                    Vec::from_iter(used).join(", ")
+                )
+            };
+            return Some(format!("no Table uses StorageCluster {cluster}; {remedy}"));
         };
         Some(format!(
             "service account {account} has no grant in StorageCluster {cluster}: \
-             add {{serviceAccount: {account}, level: read}} to spec.stator.access of a Table{place}"
+             add {{serviceAccount: {account}, level: read}} to spec.stator.access of a Table, such as {table}"
         ))
     }
 }

@@ -135,7 +135,10 @@ fn link_health(link: &ReplicaLinkStatus) -> Health {
             progressing("WaitingForPeer", message("no answer yet"))
         }
         LinkState::Unreachable => degraded("PeerUnreachable", message("no answer")),
-        LinkState::Stopped => degraded("ReplicationStopped", message("stopped")),
+        LinkState::Stopped => {
+            let field = "(if this asks for a merge: its field is spec.stator.merge, and it can revive deleted items)";
+            degraded("ReplicationStopped", format!("{} {field}", message("stopped")))
+        }
     }
 }
 
