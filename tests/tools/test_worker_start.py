@@ -86,8 +86,8 @@ def test_a_migration_that_stays_waits_for_both_databases_until_it_is_done(tmp_pa
     source, target = Node(tmp_path / "source"), Node(tmp_path / "target")
     key = {"STATOR_SOURCE_ACCESS_KEY_ID": "a", "STATOR_SOURCE_SECRET_ACCESS_KEY": "b"}
     stator, log = Stator("--endpoint", target.url, **key), tmp_path / "worker.log"
-    run = ("migrate", "run", "move", "--stay", "--finish", f"--source-table={source.create_table()}")
-    run += (f"--source-endpoint={source.url}", f"--source-region={conformance.REGION}")
+    run = ["migrate", "run", "move", "--stay", "--finish", f"--source-table={source.create_table()}"]
+    run += [f"--source-endpoint={source.url}", f"--source-region={conformance.REGION}"]
     with contextlib.ExitStack() as stack:
         with started(stator, log, *run) as worker:
             worker.check(f"not ready: waiting for the target: {target.url} does not answer")
