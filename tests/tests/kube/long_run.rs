@@ -6,6 +6,7 @@
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -20,7 +21,7 @@ use stator_tests::sdk::{Balancer, Boto3};
 use super::clients::{python, root_key_of};
 use super::endpoints;
 use super::installation::turn;
-use super::kubectl::{self, get, kubectl, run, try_run, wait_for};
+use super::kubectl::{self, NAMESPACE, get, kubectl, run, try_run, wait_for};
 use super::machine::Machine;
 
 const CLUSTER: &str = "proving";
@@ -104,6 +105,19 @@ impl Pods {
         wait(&self.name(node), || {
             self.pod(node).is_some_and(|pod| is_new(&pod) && container(&pod)["ready"] == true)
         });
+        self.await_name(node);
+    }
+
+    /// Waits until DNS caches have forgotten the pod's absence and its old address.
+    fn await_name(&self, node: usize) {
+        let address = self.pod(node).unwrap()["status"]["podIP"].as_str().unwrap().to_owned();
+        let host = format!("{}.{CLUSTER}-storage.{NAMESPACE}.svc.cluster.local.", self.name(node));
+        let is_current = |_| {
+            let found = (host.as_str(), 0).to_socket_addrs().ok().and_then(|mut all| all.next());
+            found.is_some_and(|found| found.ip().to_string() == address)
+        };
+        // Each lookup reaches one of two DNS servers.
+        wait(&host, || (0..20).all(is_current));
     }
 }
 
@@ -187,6 +201,7 @@ impl Nodes for Pods {
             assert!(ready + 1 >= nodes.len(), "more than one at once\n{}", kubectl::situation());
             ready == nodes.len() && now.iter().all(|pod| !before.contains(&uid(pod)))
         });
+        nodes.iter().for_each(|node| self.await_name(*node));
         settled();
         Ok(())
     }
