@@ -5,7 +5,6 @@ use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -179,12 +178,13 @@ pub(crate) fn path_with(folder: &Path) -> Result<OsString> {
     Ok(std::env::join_paths([folder.to_owned()].into_iter().chain(std::env::split_paths(&path)))?)
 }
 
-/// Keeps this process alive through Ctrl-C. The returned function says whether that was pressed.
-pub(crate) fn catch_ctrl_c() -> Result<fn() -> bool> {
-    static WAS_PRESSED: AtomicBool = AtomicBool::new(false);
-    ctrlc::set_handler(|| WAS_PRESSED.store(true, Ordering::Relaxed))
+/// Keeps this process alive through Ctrl-C. The returned function says whether that was pressed, and may wait three seconds.
+pub(crate) fn catch_ctrl_c() -> Result<impl FnOnce() -> bool> {
+    let (sender, pressed) = std::sync::mpsc::sync_channel(1);
+    ctrlc::set_handler(move || sender.try_send(()).unwrap_or_default())
         .context("no signal handler")?;
-    Ok(|| WAS_PRESSED.load(Ordering::Relaxed))
+    // The handler has a thread of its own, so a child can end by the same signal before the handler runs.
+    Ok(move || pressed.recv_timeout(Duration::from_secs(3)).is_ok())
 }
 
 /// Lines of its log that are shown when a child has ended.
