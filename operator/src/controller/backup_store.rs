@@ -4,17 +4,14 @@
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
 use kube::Api;
 
-use super::{
-    Context, ReconcileError,
-    placement::{self, Age},
-};
+use super::{Context, ReconcileError, placement};
 use crate::{
     crd::{
         StorageCluster,
         backup_store::{BackupStore, CertificateAuthority},
     },
     names::StorageNames,
-    plan::{spread::Spread, volumes::shared_claim_trouble},
+    plan::volumes::{Writers, shared_claim_trouble},
     size::Size,
 };
 
@@ -27,12 +24,12 @@ pub(super) async fn trouble(
     let Some(store) = &cluster.spec.backup else {
         return Ok(None);
     };
-    let has_status = cluster.status.as_ref().is_some_and(|status| status.image.is_some());
-    let age = if has_status { Age::Formed } else { Age::New };
-    let (_, spread) = Box::pin(placement::decide(cluster, age, context)).await?;
-    let pods = (Size::of(&cluster.spec).pods(names).len(), spread);
+    let writers = Writers {
+        pods: Size::of(&cluster.spec).pods(names).len(),
+        are_on_one_kube_node: Box::pin(placement::is_on_one_kube_node(cluster, context)).await?,
+    };
     let namespace = names.namespace.as_str();
-    if let Some(trouble) = trouble_of(store, "spec.backup", namespace, pods, context).await? {
+    if let Some(trouble) = trouble_of(store, "spec.backup", namespace, writers, context).await? {
         return Ok(Some(trouble));
     }
     let Some(copies) = &store.copy_to else {
@@ -44,7 +41,7 @@ pub(super) async fn trouble(
         let message = format!("{field}.destination: must not overlap {}", store.destination);
         return Ok(Some(message));
     }
-    trouble_of(&copies.as_store(), field, namespace, pods, context).await
+    trouble_of(&copies.as_store(), field, namespace, writers, context).await
 }
 
 /// Whether neither of two destinations lies in the other.
@@ -58,7 +55,7 @@ async fn trouble_of(
     store: &BackupStore,
     field: &str,
     namespace: &str,
-    pods: (usize, Option<Spread>),
+    writers: Writers,
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
     let has_comma = |(key, value): &(&String, &String)| key.contains(',') || value.contains(',');
@@ -94,7 +91,7 @@ async fn trouble_of(
     let claim = claims.get_opt(name).await?;
     let modes =
         claim.map(|claim| claim.spec.and_then(|spec| spec.access_modes).unwrap_or_default());
-    Ok(shared_claim_trouble(field, name, modes.as_deref(), pods))
+    Ok(shared_claim_trouble(field, name, modes.as_deref(), writers))
 }
 
 pub(super) async fn has_authority(

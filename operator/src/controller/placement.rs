@@ -54,6 +54,21 @@ pub(super) async fn decide(
     Ok((placement.filter(|_| spread != Some(Spread::OneKubeNode)), spread))
 }
 
+/// Returns whether `auto` has found, or will find, that Kubernetes has one node. It records nothing.
+pub(super) async fn is_on_one_kube_node(
+    cluster: &StorageCluster,
+    context: &Context,
+) -> Result<bool, ReconcileError> {
+    if cluster.spec.pod_anti_affinity_type != AUTO {
+        return Ok(false);
+    }
+    // An object without a status may have found the volumes and the record of its predecessor.
+    let has_status = cluster.status.as_ref().is_some_and(|status| status.image.is_some());
+    let (_, spread) =
+        decide(cluster, if has_status { Age::Formed } else { Age::Unformed }, context).await?;
+    Ok(spread == Some(Spread::OneKubeNode))
+}
+
 /// `None` if the operator lacks the right to read this.
 pub(super) fn unless_forbidden<T>(result: kube::Result<T>) -> kube::Result<Option<T>> {
     match result {

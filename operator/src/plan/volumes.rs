@@ -1,7 +1,5 @@
 //! Finds out why volumes keep their pods from starting.
 
-use super::spread::Spread;
-
 /// The parts of a StorageClass that matter here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageClassView {
@@ -39,21 +37,29 @@ pub fn class_trouble(named: Option<&str>, classes: &[StorageClassView]) -> Optio
     }
 }
 
+/// The storage pods that mount a claim for backups.
+#[derive(Clone, Copy, Debug)]
+pub struct Writers {
+    /// Their number.
+    pub pods: usize,
+    /// Whether they share one machine, where ReadWriteOnce serves them all.
+    pub are_on_one_kube_node: bool,
+}
+
 /// What is wrong with the claim that all storage nodes mount for backups. `modes` are its access modes; nothing if there is no such
-/// claim. A cluster that was founded on one kube node may use a claim for one machine.
+/// claim.
 pub fn shared_claim_trouble(
     store: &str,
     name: &str,
     modes: Option<&[String]>,
-    (pods, spread): (usize, Option<Spread>),
+    Writers { pods, are_on_one_kube_node }: Writers,
 ) -> Option<String> {
     let field = format!("{store}.volumeClaimName");
     let Some(modes) = modes else {
         return Some(format!("{field}: there is no PersistentVolumeClaim {name}"));
     };
     let has = |wanted: &str| modes.iter().any(|mode| mode == wanted);
-    let is_shared =
-        has("ReadWriteMany") || (spread == Some(Spread::OneKubeNode) && has("ReadWriteOnce"));
+    let is_shared = has("ReadWriteMany") || (are_on_one_kube_node && has("ReadWriteOnce"));
     let is_enough = is_shared || (pods == 1 && modes.iter().any(|mode| mode != "ReadOnlyMany"));
     (!is_enough).then(|| {
         format!(
@@ -73,7 +79,12 @@ mod tests {
         let trouble = |modes: Option<&[&str]>, pods| {
             let modes: Option<Vec<String>> =
                 modes.map(|modes| modes.iter().map(|mode| (*mode).to_owned()).collect());
-            shared_claim_trouble("spec.backup", "shared", modes.as_deref(), (pods, None))
+            shared_claim_trouble(
+                "spec.backup",
+                "shared",
+                modes.as_deref(),
+                Writers { pods, are_on_one_kube_node: false },
+            )
         };
         assert_eq!(trouble(Some(&["ReadWriteMany"]), 3), None);
         assert_eq!(trouble(Some(&["ReadWriteOnce"]), 1), None);

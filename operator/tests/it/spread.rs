@@ -135,22 +135,35 @@ async fn a_cluster_that_waits_for_machines_names_the_setting() {
     assert!(message.contains("spec.podAntiAffinityType: preferred"), "{message}");
 }
 
+/// Applies a cluster whose backups go to a claim with this access mode, and returns whether the operator accepts that.
+async fn accepts_a_claim(world: &World, mode: &str) -> bool {
+    let claim = json!({"metadata": {"name": "backups"}, "spec": {"accessModes": [mode]}});
+    world.api.put("/api/v1/namespaces/shop/persistentvolumeclaims/backups", claim);
+    let backup = json!({"destination": "file:///backups", "volumeClaimName": "backups"});
+    world.apply(
+        STORAGE,
+        "StorageCluster",
+        json!({"podAntiAffinityType": "auto", "backup": backup}),
+    );
+    world.passes(3).await;
+    world.condition(STORAGE, "Ready")["reason"] != "BackupStoreNotUsable"
+}
+
 #[tokio::test]
 async fn only_a_cluster_on_one_kube_node_backs_up_to_a_claim_for_one_machine() {
     for (kube_nodes, mode, is_accepted) in
         [(1, "ReadWriteOnce", true), (1, "ReadWriteOncePod", false), (3, "ReadWriteOnce", false)]
     {
-        let world = world_of(kube_nodes);
-        let claim = json!({"metadata": {"name": "backups"}, "spec": {"accessModes": [mode]}});
-        world.api.put("/api/v1/namespaces/shop/persistentvolumeclaims/backups", claim);
-        let backup = json!({"destination": "file:///backups", "volumeClaimName": "backups"});
-        world.apply(
-            STORAGE,
-            "StorageCluster",
-            json!({"podAntiAffinityType": "auto", "backup": backup}),
-        );
-        world.passes(3).await;
-        let reason = &world.condition(STORAGE, "Ready")["reason"];
-        assert_eq!(reason != "BackupStoreNotUsable", is_accepted, "{mode} on {kube_nodes}");
+        let accepts = accepts_a_claim(&world_of(kube_nodes), mode).await;
+        assert_eq!(accepts, is_accepted, "{mode} on {kube_nodes}");
     }
+}
+
+#[tokio::test]
+async fn a_relaxed_cluster_that_is_made_again_keeps_its_claim_after_kubernetes_has_grown() {
+    let world = world_of(1);
+    world.bring_up().await;
+    set_kube_nodes(&world, 3);
+    world.api.remove(STORAGE);
+    assert!(accepts_a_claim(&world, "ReadWriteOnce").await);
 }
