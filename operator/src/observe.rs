@@ -32,7 +32,7 @@ pub use refusals::refused_pods;
 pub use sets::{listed_nodes, placement, storage_sets};
 pub use volumes::stranded_pods;
 
-/// A pod, and what it takes to ask its program.
+/// A pod with the address and start time that a probe of its ops port needs.
 #[derive(Clone, Debug)]
 pub struct AddressedPod {
     /// What the planners use.

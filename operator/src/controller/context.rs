@@ -98,7 +98,7 @@ impl Context {
         }
     }
 
-    /// The health to report: a trouble that may pass counts only once this process has seen it last.
+    /// Returns the health to report. A transient problem is `Degraded` only after this process has seen it for the grace period.
     pub(super) fn with_grace(
         &self,
         kind: &'static str,
@@ -123,7 +123,7 @@ impl Context {
         self.pauses.lock().insert(key_of(kind, object), (spec, self.clock.now() + pause));
     }
 
-    /// What is left of that pause.
+    /// Returns the time that is left of an object's [`Self::pause`].
     pub(super) fn rest_of_pause(&self, kind: &str, object: &ObjectMeta) -> Option<Duration> {
         let (spec, end) = self.pauses.lock().get(&key_of(kind, object)).cloned()?;
         // A longer rest means that the clock was set back.

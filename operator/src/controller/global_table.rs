@@ -169,7 +169,7 @@ impl<'a> Pass<'a> {
         Ok(replicator.converge(&wanted, status).await?.worse(health))
     }
 
-    /// Writes the `Table` unless it is the user's, and a missing cluster of `spec.stator.localRegions`.
+    /// Writes the replica's `Table`, unless the user owns it. For a Region of `spec.stator.localRegions`, it also creates a missing cluster.
     async fn write_objects(&self, replica: &LocalReplica) -> Result<Written, ReconcileError> {
         let (object, context) = (&self.observed.object, self.context);
         let Some(spec) = self.observed.table_spec(replica) else {

@@ -194,7 +194,8 @@ impl<K: Reported> Workers<'_, K> {
             .await
     }
 
-    /// The pods. The first that runs and does not become ready is asked why: it cannot report through a database that it waits for.
+    /// Returns the worker's pods. It asks the first pod that stays unready for the cause, because a worker cannot report through a database
+    /// that it is waiting for.
     async fn explained_pods(&self) -> kube::Result<Vec<PodView>> {
         let Self { names, context, .. } = self;
         let key = names.label();

@@ -1,6 +1,7 @@
 //! Decides how a correction reaches a cluster that has never formed.
 //!
-//! A rolling update waits until all pods are ready, and these never get so. No replica group depends on them yet, so the operator
+//! A rolling update waits until all pods are ready, which never happens in such a cluster.
+//! No replica group depends on them yet, so the operator
 //! replaces them without waiting. It deletes only pods, and only when it is sure.
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use super::{
     storage_cluster::{PodView, StorageObservation, has_formed},
 };
 
-/// In the scheduler's message about a pod that the rule of another pod keeps away.
+/// The scheduler's words for a pod that another pod's anti-affinity keeps unscheduled.
 const KEPT_AWAY: &str = "existing pods anti-affinity";
 
 /// What the operator reads about a cluster that has not served yet.

@@ -1,4 +1,4 @@
-//! Decides when a trouble that ordinary events cause too becomes `Degraded`, the condition to alert on.
+//! Gives transient problems a grace period before they set `Degraded`, the condition to alert on.
 //!
 //! Meanwhile the object is `Progressing` with the same reason and message. `Ready` and `Available` never wait.
 
@@ -22,7 +22,7 @@ const OUTAGES: [&str; 7] = [
     "PeerUnreachable",
     "WritesNotReplicated",
 ];
-/// The reasons while objects that were applied together appear one by one. They are no excuse for an object that has served.
+/// The reasons while objects that were applied together appear one by one. An object that was available gets no grace for them.
 const ABSENCES: [&str; 4] =
     ["StorageClusterNotFound", "TableNotFound", "NoTables", "WaitingForBackup"];
 

@@ -135,7 +135,7 @@ pub enum TableStep {
 }
 
 impl TableStep {
-    /// What the database's consent to this step depends on.
+    /// Returns what this step needs, and so what a refusal by the database can mean.
     pub fn needs(&self) -> Needs {
         match self {
             Self::Restore(_) => Needs::ManifestAndStore,

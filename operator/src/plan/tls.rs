@@ -29,7 +29,7 @@ use crate::{
 /// A kubelet updates a mounted Secret within about two minutes.
 pub const PROPAGATION: Duration = Duration::from_secs(300);
 
-/// So long a new cluster waits for cert-manager before it is `Degraded`.
+/// How long a new cluster waits for cert-manager before it is `Degraded`.
 const ISSUING: SignedDuration = SignedDuration::from_mins(2);
 
 /// The reason while the certificate is missing or invalid.

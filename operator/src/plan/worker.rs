@@ -19,7 +19,7 @@ use crate::{children::worker::SecretUse, names::WORKER_SECRET_LABEL};
 /// A worker reports at least every 10 seconds. The rest allows for elections and clock skew.
 const STALE_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
-/// A worker whose databases answer is ready sooner than this.
+/// The time within which a worker becomes ready if its databases answer.
 const START_MAX: SignedDuration = SignedDuration::from_secs(10);
 
 /// The reason of all short waits.

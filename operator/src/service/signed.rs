@@ -37,9 +37,9 @@ use super::{
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// For each of the two attempts at an ops port. The kubelet waits two seconds.
+/// The timeout of each of the two attempts at an ops port. The kubelet waits two seconds.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
-/// Of what a pod says about its readiness, a status quotes so much.
+/// The longest part of a pod's readiness message that a status quotes.
 const PROBE_CHARS_MAX: usize = 500;
 
 /// Beyond this, all pools are dropped. That clears away those of deleted clusters and replaced CAs.

@@ -28,7 +28,7 @@ const KINDS_IMAGE: &str =
 const IMAGE_VARIABLE: &str = "STATOR_KIND_IMAGE";
 /// The node image that `tests/kind/assemble-node` makes.
 const ASSEMBLED_IMAGE: &str = "local/kind-node:1";
-/// A limit of the kernel.
+/// The longest path of a Unix socket that Linux accepts.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// Which Docker runs the nodes.

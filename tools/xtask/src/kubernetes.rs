@@ -100,7 +100,7 @@ pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()>
     in_three_zones("shipped", python, &[upgrade, sdks])
 }
 
-/// Runs the suites one after another on a new cluster with this name, which has a backup store and all images.
+/// Runs the suites one after another on a new cluster called `name`. The cluster gets a backup store and all images.
 fn in_three_zones(name: &str, python: &Path, suites: &[Command]) -> Result<()> {
     linted::build()?;
     let mut archives = pack(name, env!("CARGO_PKG_VERSION"), &PROGRAMS, python)?;

@@ -19,9 +19,9 @@ use crate::{
     plan::{EventDraft, access::pods::Grantors},
 };
 
-/// Between two looks. The operator may list pods, and not watch them.
+/// The polling interval. The operator's RBAC rules allow it to list pods, but not to watch them.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Kubernetes deletes an Event after an hour.
+/// The time after which a warning is published again, because Kubernetes deletes an Event after an hour.
 const REPEAT_AFTER: SignedDuration = SignedDuration::from_mins(30);
 
 /// What each pod that lacks a grant was last told, and when, by its uid.
@@ -33,7 +33,7 @@ impl Told {
     ///
     /// # Errors
     ///
-    /// The last one of the API server. It keeps no other namespace from its Events.
+    /// The last error of the API server. After an error in one namespace, the others still get their Events.
     pub async fn tell_pods(&mut self, context: &Context) -> kube::Result<()> {
         let api: Api<Pod> = Api::all(context.kubernetes.client());
         // From the API server's cache.

@@ -17,10 +17,10 @@ use crate::{
 /// The reason while a cluster gets over the restart of a node.
 pub(super) const RECOVERING: &str = "Recovering";
 
-/// Enough for a pod to be created again and to catch up.
+/// How long one node may be absent: enough for its pod to be created again and to catch up.
 const RESTART: SignedDuration = SignedDuration::from_mins(2);
 
-/// Enough for several elections.
+/// How long requests may fail: enough for several elections.
 const ELECTION: SignedDuration = SignedDuration::from_secs(15);
 
 /// Whether the trouble may be the brief restart of one node. A node without a vote does not come back by waiting.
