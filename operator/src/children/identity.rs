@@ -114,6 +114,7 @@ impl Identity {
     }
 
     /// What `pod`, from which this was read, needs a grant for.
+    #[cfg_attr(not(feature = "kubernetes"), expect(dead_code, reason = "only controllers ask"))]
     pub(crate) fn request(&self, pod: &Pod) -> Request {
         let (cluster, account) = (self.names.cluster.clone(), service_account(pod).to_owned());
         Request { cluster, account, role: self.role.clone() }
