@@ -7,6 +7,7 @@ use anyhow::Context as _;
 use clap::Parser as _;
 use stator_dax_proxy::config::{Cli, Command};
 use stator_dax_proxy::run::Running;
+use stator_kit::allocator::Counted;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::rng::OsRandom;
 use stator_kit::{shutdown, telemetry, tls};
@@ -17,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 /// The workspace's manifest says why.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

@@ -247,8 +247,10 @@ pub(crate) fn malformed(error: MembersError) -> Answer {
 
 /// The cache key of an item.
 pub(crate) fn item_key(table: TableId, key: &PrimaryKey) -> CacheKey {
-    CacheKey::new(table, |out| {
-        key.encode_partition(out);
-        key.encode_sort(out);
-    })
+    CacheKey::new(table, |out| write_item_key(key, out))
+}
+
+fn write_item_key(key: &PrimaryKey, out: &mut Vec<u8>) {
+    key.encode_partition(out);
+    key.encode_sort(out);
 }

@@ -239,6 +239,7 @@ impl Base {
         let mut registry = Registry::with_prefix("stator_dax");
         let metrics = Arc::new(Metrics::default());
         metrics.register(&mut registry);
+        stator_kit::allocator::register(&mut registry);
         memory.register(registry.sub_registry_with_prefix("client"));
         Self { clock, random, tasks: TaskOwner::new("dax-proxy"), registry, metrics, memory }
     }

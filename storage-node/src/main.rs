@@ -10,6 +10,7 @@ use stator_catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use stator_core::options::{AfterClockJump, Upkeep};
 use stator_formats as formats;
 use stator_formats::FormatLevel;
+use stator_kit::allocator::Counted;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::rng::OsRandom;
 use stator_kit::shutdown::Signals;
@@ -33,7 +34,7 @@ const DEV_INDEX_WAIT: Duration = Duration::from_millis(500);
 
 /// The workspace's manifest says why.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
 
 fn main() -> ExitCode {
     let cli = Cli::parse();

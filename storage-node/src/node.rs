@@ -23,6 +23,7 @@ mod volume;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use stator_api::ApiMetrics;
 use stator_audit::AuditWriter;
@@ -142,7 +143,7 @@ impl Node {
             _volume: Arc::clone(&volume),
             database,
             audit,
-            rpc: Arc::new(NodeRpc::new(Arc::clone(&bootstrap))),
+            rpc: Arc::new(NodeRpc::new(Arc::clone(&bootstrap), metrics.rpc_calls)),
             tasks,
         };
         let ports = Ports {
@@ -293,14 +294,23 @@ struct Metrics {
     disk: DiskMetrics,
     api: ApiMetrics,
     http: ServerMetrics,
+    rpc_calls: Counter,
 }
 
 impl Metrics {
     fn register(registry: &mut Registry) -> Self {
         let replication = ReplicationMetrics::default();
         replication.register(registry);
+        stator_kit::allocator::register(registry);
+        let rpc_calls = Counter::default();
+        registry.register(
+            "rpc_calls",
+            "Calls that other nodes have made to this one",
+            rpc_calls.clone(),
+        );
         Self {
             replication,
+            rpc_calls,
             database: DatabaseMetrics::register(registry),
             disk: DiskMetrics::register(registry),
             api: ApiMetrics::register(registry),

@@ -169,6 +169,11 @@ def test_a_marker_is_in_no_file_unless_encryption_is_off(tmp_path: pathlib.Path,
             with pytest.raises(ClientError, match="ValidationException.*--master-key-file"):
                 region.db.update_table(TableName="orders", SSESpecification={"Enabled": True})
             assert "SSEDescription" not in described(region.db, "orders")
+        # Before a node removes the rows of a table, it writes all rows to the files of its engine.
+        region.db.delete_table(TableName="restored")
+        trees = list(tmp_path.glob("*/node-*/engine/trees"))
+        assert len(trees) == (3 if has_key else 1)
+        until(lambda: all(files_in(tree / "items/tables") and not (tree / "cut-0").exists() for tree in trees))
     files = marked(tmp_path)
     if has_key:
         assert not files

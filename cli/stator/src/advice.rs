@@ -34,7 +34,8 @@ pub(crate) fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'stat
         CallError::Unreachable { outage: Outage::Closed | Outage::NoAnswer, .. } => {
             return Some(
                 "something listens there. Check http:// or https://, and the port: the DynamoDB API \
-                 is usually at 8000, and the RPC port 7000 serves only other nodes",
+                 is usually at 8000, and the RPC port 7000 serves only other nodes. \
+                 If the node has just stopped, the command may still have taken effect",
             );
         }
         CallError::Unreachable { outage: Outage::NoConnection, .. } => {

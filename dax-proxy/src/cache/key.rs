@@ -1,6 +1,7 @@
 //! The keys of entries.
 
 use std::borrow::Borrow;
+use std::cell::Cell;
 
 use bytes::Bytes;
 
@@ -50,6 +51,24 @@ impl CacheKey {
         bytes.extend_from_slice(table.as_bytes());
         write(&mut bytes);
         Self(Bytes::from(bytes))
+    }
+
+    /// Shows `read` the bytes that [`Self::new`] would make, without an allocation.
+    pub fn borrowed<T>(
+        table: TableId,
+        write: impl FnOnce(&mut Vec<u8>),
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> T {
+        thread_local! {
+            static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+        }
+        let mut bytes = BYTES.take();
+        bytes.clear();
+        bytes.extend_from_slice(table.as_bytes());
+        write(&mut bytes);
+        let found = read(&bytes);
+        BYTES.set(bytes);
+        found
     }
 
     /// Returns the whole key, beginning with the table id.

@@ -8,7 +8,9 @@ mod endpoints;
 mod operations;
 mod relay;
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -163,12 +165,15 @@ impl Connection<'_> {
                 bytes = [&frame_header(bytes.len()), bytes.as_ref()].concat().into();
             }
             let bytes = memory.attach(bytes);
-            timeout(PATIENCE, async {
+            let mut write = pin!(async {
                 stream.write_all(&bytes).await?;
                 stream.flush().await
-            })
-            .await
-            .map_err(|_| End::Late)??;
+            });
+            // Nearly every answer is written at once, and then needs neither the clock nor a timer.
+            match futures::poll!(&mut write) {
+                Poll::Ready(written) => written?,
+                Poll::Pending => timeout(PATIENCE, write).await.map_err(|_| End::Late)??,
+            }
             if let Some(end) = end {
                 return Err(end);
             }
@@ -274,7 +279,8 @@ impl Connection<'_> {
         request: Result<Request<'_>, Box<ApiError>>,
         memory: &Reservation,
     ) -> Bytes {
-        let sender = match self.native.sender(&mut self.authorized, Instant::now()) {
+        let now = Instant::now();
+        let sender = match self.native.sender(&mut self.authorized, now) {
             Ok(sender) => sender,
             Err(refusal) => return refusal,
         };
@@ -292,7 +298,7 @@ impl Connection<'_> {
             Err(error) => Err(*error),
             Ok(Request::Data(mut request)) => {
                 request.selects_always = self.selects_always;
-                return self.native.data(sender, method, &request, self.maps, memory).await;
+                return self.native.data((sender, now), method, &request, self.maps, memory).await;
             }
             Ok(Request::Endpoints) => Ok(self.native.endpoints(self.port)),
             Ok(Request::DefineKeySchema(table)) => {

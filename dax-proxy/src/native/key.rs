@@ -17,25 +17,28 @@ use super::value::{read_value, write_value};
 
 /// Reads the key of an item.
 pub(super) fn read_key(schema: &KeySchema, bytes: &[u8]) -> Read<Item> {
+    let (partition, sort) = read_key_values(schema, bytes)?;
+    let names = schema.attributes().map(|attribute| attribute.name.clone());
+    Ok(names.zip(std::iter::once(partition).chain(sort)).collect())
+}
+
+/// Reads the values of the partition key and of the sort key.
+pub(super) fn read_key_values(
+    schema: &KeySchema,
+    bytes: &[u8],
+) -> Read<(AttributeValue, Option<AttributeValue>)> {
     let KeySchema { partition_key, sort_key } = schema;
-    let mut key = Item::new();
+    let mut reader = Reader::new(bytes);
     match sort_key {
-        None => {
-            let value = match partition_key.scalar_type {
-                ScalarType::N => {
-                    let mut reader = Reader::new(bytes);
-                    let number = read_number(&mut reader)?;
-                    if !reader.is_at_end() {
-                        return Err(unreadable("a key is too long"));
-                    }
-                    AttributeValue::N(number)
-                }
-                _ => raw(partition_key, bytes)?,
-            };
-            key.insert(partition_key.name.clone(), value);
+        None if partition_key.scalar_type == ScalarType::N => {
+            let number = read_number(&mut reader)?;
+            if !reader.is_at_end() {
+                return Err(unreadable("a key is too long"));
+            }
+            Ok((AttributeValue::N(number), None))
         }
+        None => Ok((raw(partition_key, bytes)?, None)),
         Some(sort_key) => {
-            let mut reader = Reader::new(bytes);
             let value = read_value(&mut reader)?;
             if !partition_key.scalar_type.matches(&value) {
                 return Err(ApiError::validation(
@@ -43,11 +46,9 @@ pub(super) fn read_key(schema: &KeySchema, bytes: &[u8]) -> Read<Item> {
                 )
                 .into());
             }
-            key.insert(partition_key.name.clone(), value);
-            key.insert(sort_key.name.clone(), raw(sort_key, reader.rest())?);
+            Ok((value, Some(raw(sort_key, reader.rest())?)))
         }
     }
-    Ok(key)
 }
 
 fn raw(attribute: &KeyAttribute, bytes: &[u8]) -> Read<AttributeValue> {

@@ -19,7 +19,7 @@ use stator_model::{ApiError, ErrorCode, KeySchema, PrimaryKey};
 
 use super::answer::Shape;
 use super::cbor::{Read, Reader, unreadable};
-use super::key::read_key;
+use super::key::read_key_values;
 use super::lists::{AttributeLists, ListId};
 use super::method::Method;
 use super::scan::Frame;
@@ -164,7 +164,8 @@ impl DataRequest<'_> {
             return None;
         }
         let key = self.argument(1).bytes().ok()?;
-        schema.key_from_map(&read_key(schema, &key).ok()?).ok()
+        let (partition_key, sort_key) = read_key_values(schema, &key).ok()?;
+        schema.key_of_values(partition_key, sort_key).ok()
     }
 
     /// `place` counts from 0.

@@ -125,11 +125,15 @@ impl Scanner {
         if !self.items(buffer, 2 + method.arguments())? {
             return Ok(None);
         }
-        let ends = std::mem::take(&mut self.ends);
-        *self = Self::default();
+        let ends = &self.ends;
         let arguments =
             ends.iter().zip(ends.iter().skip(1)).skip(1).map(|(start, end)| *start..*end).collect();
-        Ok(Some(Frame { method, arguments, length: ends.last().copied().unwrap_or(0) }))
+        let frame = Frame { method, arguments, length: ends.last().copied().unwrap_or(0) };
+        // The next request uses the same vectors.
+        self.position = 0;
+        self.open.clear();
+        self.ends.clear();
+        Ok(Some(frame))
     }
 
     /// As [`Self::request`], for the preamble

@@ -42,8 +42,11 @@ impl Proxy {
         if !self.admits(call, &[&table_name], None).await {
             return Ok(self.pass(call).await);
         }
-        match self.look_up_item(&table_name, |schema| key_of(&members, schema)).await? {
-            Lookup::Hit(_, item) => shape.answer(&item, CacheOutcome::Hit),
+        match self
+            .look_up_item(&table_name, Instant::now(), |schema| key_of(&members, schema))
+            .await?
+        {
+            Lookup::Hit(.., item) => shape.answer(&item, CacheOutcome::Hit),
             Lookup::Miss(entry) => {
                 self.metrics.item_misses.inc();
                 let result = self.fill_item(&shape, &entry, call).await;

@@ -1,21 +1,21 @@
 //! The way of every GetItem to the item cache: find the table, and look the key up.
 //!
 //! Both protocols take it. What they do with the item differs: HTTP answers its JSON, the native protocol an
-//! encoding that the entry keeps. A hit makes no allocation here but for its key.
+//! encoding that the entry keeps. A hit makes no allocation here.
 
 use std::sync::Arc;
 
 use stator_model::{KeySchema, PrimaryKey};
 use tokio::time::Instant;
 
-use super::{Proxy, item_key};
+use super::{Proxy, item_key, write_item_key};
 use crate::answer::Answer;
 use crate::cache::{CacheKey, CachedItem};
 use crate::upstream::Table;
 
 /// What the item cache knows of the item that a request asks for.
 pub(crate) enum Lookup {
-    Hit(Entry, CachedItem),
+    Hit(Arc<Table>, PrimaryKey, CachedItem),
     Miss(Entry),
     /// This node may not serve hits now.
     NoHits(Entry),
@@ -32,15 +32,16 @@ pub(crate) struct Entry {
 
 impl Proxy {
     /// Looks up the item whose key `read_key` finds in the request. The read must be admitted by then.
+    /// `now` is a moment after the request has arrived, and the caller has not waited since.
     ///
     /// # Errors
     /// The answer, if the store cannot be asked about the table.
     pub(crate) async fn look_up_item(
         &self,
         name: &str,
+        mut now: Instant,
         read_key: impl FnOnce(&KeySchema) -> Option<PrimaryKey>,
     ) -> Result<Lookup, Answer> {
-        let mut now = Instant::now();
         let table = match self.tables.known(name, now) {
             Some(table) => {
                 self.watch_stream(&table);
@@ -58,17 +59,25 @@ impl Proxy {
         let Some(primary_key) = read_key(&table.key_schema) else {
             return Ok(Lookup::Unclear);
         };
-        let key = item_key(table.handle.id(), &primary_key);
-        let entry = Entry { table, primary_key, key };
+        let entry = |table: Arc<Table>, primary_key| Entry {
+            key: item_key(table.handle.id(), &primary_key),
+            table,
+            primary_key,
+        };
         if !self.may_hit(now) {
-            return Ok(Lookup::NoHits(entry));
+            return Ok(Lookup::NoHits(entry(table, primary_key)));
         }
-        match self.items.lookup(&entry.table.handle, entry.key.as_bytes(), now) {
+        let look_up = |key: &[u8]| self.items.lookup(&table.handle, key, now);
+        match CacheKey::borrowed(
+            table.handle.id(),
+            |out| write_item_key(&primary_key, out),
+            look_up,
+        ) {
             Some(item) => {
                 self.metrics.item_hits.inc();
-                Ok(Lookup::Hit(entry, item))
+                Ok(Lookup::Hit(table, primary_key, item))
             }
-            None => Ok(Lookup::Miss(entry)),
+            None => Ok(Lookup::Miss(entry(table, primary_key))),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! of this crate to its own.
 
 pub mod access;
+pub mod allocator;
 pub mod clock;
 pub mod collections;
 pub mod http;

@@ -9,7 +9,6 @@
 //! A process that must shut down in an order (clients first, then the log) uses one owner for each stage.
 
 pub mod blocking;
-mod see_through;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -33,8 +32,6 @@ use tracing::{Instrument as _, debug, debug_span, error, warn};
 /// rustc compiles the body of an `async fn` in each crate that awaits it. With this attribute it compiles the body once, in the
 /// crate that defines it, and a call costs one allocation. The future drops arguments that the body does not use at once.
 pub use async_recursion::async_recursion as boxed;
-
-pub use self::see_through::SeenThrough;
 
 /// A handle to a group of tasks that end together. Clones are handles to the same group.
 #[derive(Clone)]

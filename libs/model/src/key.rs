@@ -2,6 +2,8 @@
 //!
 //! Source: developer guide, "Core components"; error texts observed on the service.
 
+use std::cell::RefCell;
+
 use crate::error::ApiError;
 use crate::limits;
 use crate::memcomparable;
@@ -170,13 +172,57 @@ impl KeySchema {
     ) -> Result<PrimaryKey, ApiError> {
         let partition_key = find(&self.partition_key)?;
         let sort_key = self.sort_key.as_ref().map(&mut find).transpose()?;
+        self.check_values(partition_key, sort_key)?;
+        Ok(PrimaryKey { partition_key: partition_key.clone(), sort_key: sort_key.cloned() })
+    }
+
+    /// Returns the key with these values, without copying them.
+    ///
+    /// # Errors
+    /// As [`Self::key_from_map`] for a map with these values.
+    pub fn key_of_values(
+        &self,
+        partition_key: AttributeValue,
+        sort_key: Option<AttributeValue>,
+    ) -> Result<PrimaryKey, ApiError> {
+        let mut values = std::iter::once(&partition_key).chain(&sort_key);
+        let fits = |attribute: &KeyAttribute| {
+            values.next().is_some_and(|it| attribute.scalar_type.matches(it))
+        };
+        if self.sort_key.is_some() != sort_key.is_some() || !self.attributes().all(fits) {
+            return Err(ApiError::validation(KEY_DOES_NOT_MATCH));
+        }
+        self.check_values(&partition_key, sort_key.as_ref())?;
+        Ok(PrimaryKey { partition_key, sort_key })
+    }
+
+    /// As [`Self::key_from_map`], without copying the values.
+    ///
+    /// # Errors
+    /// As [`Self::key_from_map`].
+    pub fn take_key(&self, mut key: Item) -> Result<PrimaryKey, ApiError> {
+        let partition_key = key
+            .remove(&self.partition_key.name)
+            .filter(|_| key.len() + 1 == self.attributes().count());
+        let partition_key =
+            partition_key.ok_or_else(|| ApiError::validation(KEY_DOES_NOT_MATCH))?;
+        self.key_of_values(
+            partition_key,
+            self.sort_key.as_ref().and_then(|sort_key| key.remove(&sort_key.name)),
+        )
+    }
+
+    fn check_values(
+        &self,
+        partition_key: &AttributeValue,
+        sort_key: Option<&AttributeValue>,
+    ) -> Result<(), ApiError> {
         check_not_empty(&self.partition_key, partition_key)?;
         if let (Some(attribute), Some(value)) = (&self.sort_key, sort_key) {
             check_not_empty(attribute, value)?;
         }
         check_partition_key_size(partition_key)?;
-        sort_key.map_or(Ok(()), check_sort_key_size)?;
-        Ok(PrimaryKey { partition_key: partition_key.clone(), sort_key: sort_key.cloned() })
+        sort_key.map_or(Ok(()), check_sort_key_size)
     }
 }
 
@@ -222,9 +268,15 @@ impl PrimaryKey {
 /// The hash that decides the partition of a key: XXH3-64 with seed 0 over the encoding of the key with its type tag
 /// ([`memcomparable`]). It must never change, because stored data depends on it.
 pub fn partition_hash(partition_key: &AttributeValue) -> u64 {
-    let mut encoded = Vec::with_capacity(key_bytes(partition_key) + 8);
-    memcomparable::encode(partition_key, &mut encoded);
-    xxhash_rust::xxh3::xxh3_64(&encoded)
+    thread_local! {
+        /// Saves an allocation for each hash. A request hashes its key several times.
+        static ENCODED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    }
+    ENCODED.with_borrow_mut(|encoded| {
+        encoded.clear();
+        memcomparable::encode(partition_key, encoded);
+        xxhash_rust::xxh3::xxh3_64(encoded)
+    })
 }
 
 /// The hash that decides the partition of a key of one or several attributes: XXH3-64 with seed 0 over their

@@ -50,8 +50,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let mut request = request.into_request();
     let mut by_table = std::mem::take(&mut request.request_items);
     let writes = checked_writes(&call, &mut by_table).await?;
-    let running = writes.iter().map(|one| call.database.items.write(&one.write, call.deadline));
-    let results = futures::future::join_all(running).await;
+    let item_writes: Vec<_> = writes.iter().map(|one| &one.write).collect();
+    let results = call.database.items.write_many(&item_writes, call.deadline).await;
 
     let mut done: BTreeMap<&str, Done<'_>> = BTreeMap::new();
     let mut left: BTreeMap<&str, Vec<&BatchWrite<'_>>> = BTreeMap::new();

@@ -68,6 +68,7 @@ impl<'a> Gate<'a> {
         memory: &'a Reservation,
         is_first_try: bool,
     ) -> Self {
+        database.cluster.engine.budget().note_request();
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
         Self {

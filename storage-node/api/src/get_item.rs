@@ -17,7 +17,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let (call, request) = gate.authorize_items(GetItemRequest::parse(gate.body())?)?;
     let (request, projection) = request.validate()?;
     let table = active_table(&call, &request.table_name).await?;
-    let key = table.key_schema.key_from_map(&request.key)?;
+    let key = table.key_schema.take_key(request.key)?;
     if let Some(projection) = &projection {
         projection.check_key_attributes_scalar(&table.key_schema)?;
     }

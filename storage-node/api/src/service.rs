@@ -385,6 +385,18 @@ fn is_from_browser(parts: &Parts) -> bool {
 async fn dispatch(operation: Operation, gate: &Gate<'_>, port: &Port) -> Result<Bytes, ApiError> {
     match operation {
         Operation::GetItem => super::get_item::run(gate).await,
+        // Boxed, so that a read does not allocate and copy the largest future of all operations.
+        _ => Box::pin(dispatch_any(operation, gate, port)).await,
+    }
+}
+
+async fn dispatch_any(
+    operation: Operation,
+    gate: &Gate<'_>,
+    port: &Port,
+) -> Result<Bytes, ApiError> {
+    match operation {
+        Operation::GetItem => super::get_item::run(gate).await,
         Operation::PutItem => super::put_item::run(gate).await,
         Operation::UpdateItem => super::update_item::run(gate).await,
         Operation::DeleteItem => super::delete_item::run(gate).await,

@@ -153,6 +153,8 @@ pub enum DataRequest {
     ScalingUpdate(u128),
     /// Call another Region for me. Since format level 4.
     RegionCall(global::RegionCall),
+    /// Carry out each of these writes by itself. Since format level 4.
+    Writes(Vec<WriteMessage>),
 }
 
 /// The answer of another node.
@@ -225,6 +227,8 @@ pub enum DataAnswer {
     ScalingUpdate(Option<Bytes>),
     /// To `RegionCall`: the Region's encoded answer, or why there is none.
     RegionCall(Result<Bytes, String>),
+    /// To `Writes`: the result of each write, in their order.
+    EachWritten(Vec<Result<WriteOutcome, Refusal>>),
 }
 
 /// Why a node did not do what it was asked.

@@ -133,10 +133,7 @@ impl Cluster {
         loop {
             let target = self.target(routed, hint.take(), tried);
             let remote = target.filter(|node| *node != self.node_id());
-            // To the leader, and from there to a majority.
-            let on_the_way = remote.map(|node| self.replication.links().round_trip(node) * 3);
-            let attempt_deadline =
-                deadline.min(Instant::now() + attempt_time + on_the_way.unwrap_or_default());
+            let attempt_deadline = deadline.min(self.attempt_deadline(remote, attempt_time));
             let refusal = match target {
                 Some(node) if node == self.node_id() => {
                     match routed.local(self, attempt_deadline).await {
@@ -197,6 +194,30 @@ impl Cluster {
             Box::pin(self.pause(routed.group(), again)).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
+    }
+
+    fn attempt_deadline(&self, remote: Option<NodeId>, attempt_time: Duration) -> Instant {
+        // To the leader, and from there to a majority.
+        let on_the_way = remote.map(|node| self.replication.links().round_trip(node) * 3);
+        Instant::now() + attempt_time + on_the_way.unwrap_or_default()
+    }
+
+    /// Returns the node to which [`Cluster::route`] would first send a request for the leader of `group`, unless that is this one.
+    pub fn other_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.target(&calls::Members(group), None, 0).filter(|node| *node != self.node_id())
+    }
+
+    /// Makes only the first attempt of [`Cluster::route`], on `node`.
+    ///
+    /// # Errors
+    /// The node's refusal, or [`Refusal::Unknown`] if its answer is lost or late.
+    pub async fn ask_once<R: Routed>(
+        &self,
+        routed: &R,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<R::Output, Refusal> {
+        self.ask(routed, node, deadline.min(self.attempt_deadline(Some(node), ATTEMPT_FIRST))).await
     }
 
     /// The error at the deadline, which SDKs retry.

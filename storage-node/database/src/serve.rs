@@ -21,8 +21,14 @@ impl Database {
     pub async fn handle(self: Arc<Self>, payload: Bytes) -> Result<Bytes, RpcError> {
         let request: DataRequest =
             decode(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
-        let answer = self.dispatch(request).await.unwrap_or_else(DataAnswer::Refused);
-        Ok(encode(&answer))
+        let answer = match request {
+            // The most frequent message does without the large future of all others.
+            DataRequest::Write(ask) => {
+                self.items.write_for_router(ask).await.map(DataAnswer::Written)
+            }
+            other => Box::pin(self.dispatch(other)).await,
+        };
+        Ok(encode(&answer.unwrap_or_else(DataAnswer::Refused)))
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
@@ -32,6 +38,9 @@ impl Database {
         let done = |()| DataAnswer::Done;
         match request {
             DataRequest::Write(ask) => items.write_for_router(ask).await.map(DataAnswer::Written),
+            DataRequest::Writes(asks) => {
+                Ok(DataAnswer::EachWritten(items.write_many_for_router(asks).await))
+            }
             DataRequest::Read(ask) => items.read_for_router(ask).await.map(DataAnswer::Items),
             DataRequest::Page(ask) => items.page_for_router(ask).await.map(DataAnswer::Page),
             DataRequest::Control(ask) => {

@@ -1,4 +1,4 @@
-//! The engine on disk, on fjall.
+//! The engine on disk below format level 4, on fjall. It has a journal of its own.
 //!
 //! Fjall has known troubles, and this is how the engine avoids them (ADR 0004):
 //! - There are few keyspaces, all fixed, and nobody calls `clear()` (fjall #241).
@@ -22,16 +22,15 @@
 
 mod completeness;
 mod creation;
+pub(crate) mod export;
+mod folders;
 mod journal;
 mod keeper;
 mod manifest;
-mod pace;
 mod reclaim;
 mod seal;
 mod trash;
-mod tree_files;
 mod trickle;
-mod verify;
 mod watch;
 
 use std::fs::File;
@@ -50,11 +49,12 @@ use parking_lot::Mutex;
 use self::keeper::Keeper;
 use self::reclaim::{Deletions, NO_ROW, Reclaimer};
 use self::seal::Sealer;
-use self::verify::error;
 use self::watch::Watch;
+use crate::tree::files::if_found;
+use crate::tree::{pace, space, verify};
 use crate::{
-    Direction, Engine, EngineError, EngineFile, EngineSnapshot, FileState, Keyspace, ScanIterator,
-    WriteBatch, is_empty_range,
+    Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState, Keyspace,
+    ScanIterator, WriteBatch, is_empty_range,
 };
 
 /// The number of sealed journals above which a persist flushes every memtable, so that the journals can go.
@@ -62,33 +62,14 @@ use crate::{
 /// Fjall seals a journal at 64 MB. A start replays four of them within a few seconds, well within a start-up probe.
 const SEALED_JOURNALS_MAX: usize = 4;
 
+/// Bytes of journals on disk above which fjall flushes memtables.
+const JOURNALS_SIZE_BYTES_MAX: u64 = 256 << 20;
+
 /// The most bytes that a row takes in a memtable or in the journal beside its key and value.
 const ROW_SIZE_BYTES: usize = 128;
 
 /// The size of fjall's buffer for the journal. A batch that fits into it causes no system call.
 const JOURNAL_BUFFER_BYTES: u64 = 8 << 10;
-
-/// Sizes of a [`FjallEngine`].
-#[derive(Clone, Debug)]
-pub struct FjallOptions {
-    /// Bytes of the block cache shared by all keyspaces.
-    pub cache_size_bytes: u64,
-    /// Bytes of journals on disk above which fjall flushes memtables; at least 64 MiB.
-    pub journal_size_bytes_max: u64,
-    /// Bytes of one memtable above which it is flushed.
-    pub memtable_size_bytes_max: u64,
-}
-
-impl Default for FjallOptions {
-    /// Fits a pod of 512 MiB: 64 MiB of cache, 16 MiB a memtable, 256 MiB of journals.
-    fn default() -> Self {
-        Self {
-            cache_size_bytes: 64 << 20,
-            journal_size_bytes_max: 256 << 20,
-            memtable_size_bytes_max: 16 << 20,
-        }
-    }
-}
 
 /// An [`Engine`] in a directory.
 pub struct FjallEngine {
@@ -129,24 +110,25 @@ impl FjallEngine {
     /// # Errors
     /// [`EngineError::Incomplete`] when the store has lost a file or a part of one; the files then stay as they are.
     /// [`EngineError::Io`] when the directory cannot be read or written, or another process has it open.
-    pub fn open(directory: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
+    pub fn open(directory: &Path, options: &EngineOptions) -> Result<Self, EngineError> {
         prepare(directory)?;
         Self::open_whole(directory, options).map_err(error)
     }
 
-    fn open_whole(directory: &Path, options: &FjallOptions) -> fjall::Result<Self> {
+    fn open_whole(directory: &Path, options: &EngineOptions) -> fjall::Result<Self> {
         let database = Database::builder(directory)
             .cache_size(options.cache_size_bytes)
-            .max_journaling_size(options.journal_size_bytes_max.max(64 << 20))
+            .max_journaling_size(JOURNALS_SIZE_BYTES_MAX)
             .worker_threads(1)
             // A batch stays in the journal's buffer until a persist, or until the buffer is full. A killed process loses the
             // buffer, and the next start applies these batches again from the log, as after a loss of power.
             .manual_journal_persist(true)
             .open()?;
+        // Each keyspace has a memtable of its own, and at most two of them are busy.
+        let memtable_size_bytes_max = options.memtable_size_bytes_max / 2;
         let open = |name| {
-            let create = || {
-                KeyspaceCreateOptions::default().max_memtable_size(options.memtable_size_bytes_max)
-            };
+            let create =
+                || KeyspaceCreateOptions::default().max_memtable_size(memtable_size_bytes_max);
             database.keyspace(name, create)
         };
         let keyspaces = Keyspaces([
@@ -179,7 +161,7 @@ impl FjallEngine {
             deletions,
             writing,
             buffered_bytes: AtomicU64::new(0),
-            memtable_size_bytes_max: options.memtable_size_bytes_max,
+            memtable_size_bytes_max,
             keyspaces,
             database,
             directory: directory.to_owned(),
@@ -189,6 +171,18 @@ impl FjallEngine {
 }
 
 impl FjallEngine {
+    /// As [`Engine::scan`], without borrowing the engine.
+    pub(crate) fn rows(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'static> {
+        // Reads from a snapshot, so that it never sees a part of a batch.
+        scan(&self.database.snapshot(), self.keyspaces.of(keyspace), lower, upper, direction)
+    }
+
     /// Makes what was written durable in the journal.
     fn sync_journal(&self) -> Result<(), EngineError> {
         self.database.persist(PersistMode::SyncAll).map_err(|cause| {
@@ -276,10 +270,23 @@ impl FjallEngine {
     }
 }
 
+/// Converts an error of fjall, and counts it if damage may be its cause.
+fn error(cause: fjall::Error) -> EngineError {
+    match cause {
+        fjall::Error::Storage(cause) => verify::error(cause),
+        // Fjall's worker poisons the engine when a compaction meets damage, and tells nobody why.
+        fjall::Error::Poisoned => {
+            verify::suspect();
+            EngineError::Poisoned
+        }
+        cause => EngineError::Io(Box::new(cause)),
+    }
+}
+
 /// Checks an existing store, and removes what a crash has left in it.
 fn prepare(directory: &Path) -> Result<(), EngineError> {
     let failed = |cause: io::Error| error(cause.into());
-    let entries = creation::if_found(std::fs::read_dir(directory)).map_err(failed)?;
+    let entries = if_found(std::fs::read_dir(directory)).map_err(failed)?;
     if entries.is_none_or(|mut entries| entries.next().is_none()) {
         return Ok(());
     }
@@ -330,8 +337,7 @@ impl Engine for FjallEngine {
         upper: Bound<&[u8]>,
         direction: Direction,
     ) -> ScanIterator<'_> {
-        // Reads from a snapshot, so that it never sees a part of a batch.
-        scan(&self.database.snapshot(), self.keyspaces.of(keyspace), lower, upper, direction)
+        self.rows(keyspace, lower, upper, direction)
     }
 
     fn hold(
@@ -434,7 +440,7 @@ impl Engine for FjallEngine {
         let sizes = Keyspace::ALL.map(|keyspace| {
             let version = self.keyspaces.of(keyspace).tree.current_version();
             let levels: Vec<u64> = version.iter_levels().map(|level| level.size()).collect();
-            reclaim::compaction_size_bytes(&levels)
+            space::compaction_size_bytes(&levels)
         });
         // Fjall's worker runs one compaction at a time.
         sizes.into_iter().max().unwrap_or_default()
@@ -445,11 +451,20 @@ impl Engine for FjallEngine {
     }
 
     fn files(&self) -> Vec<EngineFile> {
-        verify::files(&self.keyspaces)
+        let of = |keyspace| {
+            verify::files(
+                keyspace,
+                self.keyspaces.of(keyspace).tree.current_version().iter_tables(),
+            )
+        };
+        Keyspace::ALL.into_iter().flat_map(of).collect()
     }
 
     fn verify(&self, file: EngineFile, pause: &mut dyn FnMut()) -> Result<FileState, EngineError> {
-        verify::verify(&self.keyspaces, file, pause)
+        let version = self.keyspaces.of(file.keyspace).tree.current_version();
+        let table = version.iter_tables().find(|table| table.id() == file.id).cloned();
+        drop(version);
+        verify::verify(table, pause)
     }
 
     fn suspicions(&self) -> u64 {

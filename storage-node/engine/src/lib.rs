@@ -5,15 +5,20 @@
 //! A write is *not* durable when [`Engine::write`] returns. The Raft log makes it durable, and [`Engine::persist`] moves the
 //! point from which a start replays the log.
 //!
-//! There are two engines: [`FjallEngine`] on disk, and [`MemoryEngine`], which is deterministic and which a test can set back
-//! to its last persist.
+//! There are two engines: [`DiskEngine`], and [`MemoryEngine`], which is deterministic and which a test can set back to its last
+//! persist. Below format level 4 the one on disk is [`FjallEngine`], which has a journal of its own.
 //!
 //! Invariant: after a failed [`Engine::persist`] the engine refuses every write until it is opened again, because the
 //! operating system may have dropped the pages that it could not write (ADR 0004).
 
+mod budget;
+mod disk;
+mod each;
 mod files;
 mod fjall;
+mod lsm;
 mod memory;
+mod tree;
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -21,9 +26,36 @@ use std::path::PathBuf;
 use bytes::Bytes;
 pub use stator_types::{KEY_SIZE_BYTES_MAX, Keyspace};
 
+pub use self::budget::Budget;
+pub use self::disk::{DiskEngine, Journal};
 pub use self::files::{EngineFile, FileState};
-pub use self::fjall::{FjallEngine, FjallOptions};
+pub use self::fjall::FjallEngine;
 pub use self::memory::MemoryEngine;
+
+/// The sizes of an engine on disk, and what it shares with the rest of its node.
+#[derive(Clone, Debug)]
+pub struct EngineOptions {
+    /// Bytes of the block cache shared by all keyspaces.
+    pub cache_size_bytes: u64,
+    /// The most bytes of rows that are written before a flush begins. Each flush begins at a random size from half of this on.
+    pub memtable_size_bytes_max: u64,
+    /// A random number that differs between nodes.
+    pub seed: u64,
+    /// Paces flushes and compactions.
+    pub budget: Budget,
+}
+
+impl Default for EngineOptions {
+    /// Fits a pod of 512 MiB.
+    fn default() -> Self {
+        Self {
+            cache_size_bytes: 64 << 20,
+            memtable_size_bytes_max: 32 << 20,
+            seed: 0,
+            budget: Budget::default(),
+        }
+    }
+}
 
 /// The order in which a scan yields its keys.
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
@@ -56,6 +88,11 @@ impl WriteBatch {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Makes room for so many more writes.
+    pub fn reserve(&mut self, writes: usize) {
+        self.writes.reserve(writes);
     }
 
     /// Adds a write that sets `key` to `value`, whether or not the key exists.
@@ -157,7 +194,7 @@ pub trait Engine: Send + Sync + 'static {
         Ok(Some(batch))
     }
 
-    /// Makes everything written before the call durable, by fsync.
+    /// Makes everything written before the call durable. Without a journal that takes a flush, so call it rarely then.
     ///
     /// # Errors
     /// Any error poisons the engine: it refuses all later writes and persists.
@@ -166,6 +203,26 @@ pub trait Engine: Send + Sync + 'static {
     /// Takes work off the next [`Engine::persist`], which may hold writers up while it syncs. Call this often while somebody
     /// writes to the engine. It promises nothing about what is durable, and an error here shows in the next persist, too.
     fn write_back(&self) {}
+
+    /// For an engine without a journal, a view of what a crash cannot undo. Such an engine flushes by itself as it fills.
+    fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {
+        None
+    }
+
+    /// Converts an engine that has a journal into one without. Earlier releases cannot open it afterwards.
+    ///
+    /// Returns `false` if it has to wait, for example for readers of the old files. Call it again then.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] when the store cannot be written. A later call may succeed.
+    fn drop_journal(&self) -> Result<bool, EngineError> {
+        Ok(true)
+    }
+
+    /// Returns the budget that the engine's flushes and compactions share with the node's other background work.
+    fn budget(&self) -> &Budget {
+        &budget::UNLIMITED
+    }
 
     /// Removes the files whose rows all lie between two bounds, which frees their space at once.
     ///
@@ -276,6 +333,8 @@ fn is_empty_range(lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> bool {
     }
 }
 
+#[cfg(test)]
+mod fixtures;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

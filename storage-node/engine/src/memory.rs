@@ -35,6 +35,8 @@ struct State {
     undo: VecDeque<Vec<(Keyspace, Bytes, Option<Bytes>)>>,
     /// Whether to keep undo records. Only tests that crash need them.
     keeps_undo: bool,
+    /// The data at the last persist, if the engine behaves like one without a journal.
+    flushed: Option<[Arc<Map>; Keyspace::ALL.len()]>,
     poisoned: bool,
     fail_next_persist: bool,
     persists: u64,
@@ -53,6 +55,15 @@ impl MemoryEngine {
         let engine = Self::default();
         engine.state.write().keeps_undo = true;
         engine
+    }
+
+    /// Makes the engine behave like one without a journal from now on. What it has written counts as flushed.
+    #[must_use]
+    pub fn without_journal(self) -> Self {
+        let mut state = self.state.into_inner();
+        state.undo.clear();
+        state.flushed = Some(state.maps.clone());
+        Self { state: RwLock::new(state) }
     }
 
     /// Sets the engine back to its last persist plus the `surviving` oldest batches after it, as a crash would. A poisoned
@@ -75,7 +86,7 @@ impl MemoryEngine {
             }
         }
         // The surviving batches are on disk, so a second crash cannot lose them.
-        state.undo.clear();
+        state.note_durable();
         state.poisoned = false;
         state.fail_next_persist = false;
     }
@@ -105,6 +116,13 @@ impl MemoryEngine {
 }
 
 impl State {
+    fn note_durable(&mut self) {
+        self.undo.clear();
+        if let Some(flushed) = &mut self.flushed {
+            flushed.clone_from(&self.maps);
+        }
+    }
+
     fn map(&self, keyspace: Keyspace) -> &Map {
         let [system, catalog, items, changes] = &self.maps;
         match keyspace {
@@ -184,9 +202,13 @@ impl Engine for MemoryEngine {
             state.poisoned = true;
             return Err(EngineError::Io("fsync failed (injected)".into()));
         }
-        state.undo.clear();
+        state.note_durable();
         state.persists += 1;
         Ok(())
+    }
+
+    fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {
+        Some(Box::new(MemorySnapshot { maps: self.state.read().flushed.clone()? }))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Both engines against a `BTreeMap`, with crashes and reopening among the operations.
+//! The engines against a `BTreeMap`, with crashes and reopening among the operations.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -167,11 +167,21 @@ proptest! {
     #[test]
     fn the_fjall_engine_behaves_as_a_map_through_reopening(operations in vec(operation(), 1..40)) {
         let directory = tempfile::tempdir().unwrap();
-        let open = || FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+        let open = || FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
         // Closing an engine inside one process keeps all of it; losing unsynced bytes is the memory engine's part.
         check_engine(open(), operations, |engine, _| {
             drop(engine);
             (open(), None)
+        })?;
+    }
+
+    #[test]
+    fn the_engine_without_a_journal_goes_back_to_its_last_flush(operations in vec(operation(), 1..120)) {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || DiskEngine::open(directory.path(), &EngineOptions::default(), Journal::Log).unwrap();
+        check_engine(open(), operations, |engine, _| {
+            drop(engine);
+            (open(), Some(0))
         })?;
     }
 }
@@ -179,9 +189,12 @@ proptest! {
 #[test]
 fn a_snapshot_does_not_see_later_writes() {
     let directory = tempfile::tempdir().unwrap();
-    let on_disk = FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+    let on_disk = FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
+    let trees =
+        DiskEngine::open(&directory.path().join("trees"), &EngineOptions::default(), Journal::Log)
+            .unwrap();
     let in_memory = MemoryEngine::new();
-    for engine in [&on_disk as &dyn Engine, &in_memory] {
+    for engine in [&on_disk as &dyn Engine, &trees, &in_memory] {
         let mut batch = WriteBatch::new();
         batch.put(Keyspace::Items, "a", "1");
         engine.write(batch).unwrap();

@@ -62,6 +62,11 @@ impl FormatLevel {
     /// replication is encrypted, and can be rotated.
     pub const REPLICA_LIFE: Self = Self(4);
 
+    /// Writes that wait together share a message and a log entry (ADR 0056).
+    pub const SHARED_ENTRIES: Self = Self(4);
+    /// The engine has no journal but the Raft log (ADR 0034).
+    pub const ONE_JOURNAL: Self = Self(4);
+
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.
     pub const NEWEST: Self = Self(4);

@@ -30,7 +30,10 @@ pub enum MessageError {
 
 /// Writes a message.
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
-    let encoded = postcard::to_extend(message, vec![MESSAGE_VERSION]);
+    let size = postcard::experimental::serialized_size(message).unwrap_or_default();
+    let mut out = Vec::with_capacity(1 + size);
+    out.push(MESSAGE_VERSION);
+    let encoded = postcard::to_extend(message, out);
     assert!(encoded.is_ok(), "messages hold only types that postcard can write");
     Bytes::from(encoded.unwrap_or_default())
 }

@@ -9,7 +9,7 @@ use stator_engine::{EngineError, EngineSnapshot, Keyspace};
 use stator_replication::{EngineWrite, Epoch, GroupId, PartitionId};
 use stator_table::keys::FIRST_EPOCH;
 
-use super::state::{STAGE, partition_key, rows_of};
+use super::state::{STAGE, partition_key, partition_key_bytes, rows_of};
 
 /// The stored stage of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub fn stage_of(
     group: GroupId,
     partition_id: PartitionId,
 ) -> Result<Option<Stage>, EngineError> {
-    let value = state.get(Keyspace::System, &partition_key(STAGE, group, partition_id))?;
+    let value = state.get(Keyspace::System, &partition_key_bytes(STAGE, group, partition_id))?;
     Ok(value.map(|value| decode(&value)).transpose()?.map(|row| row.stage))
 }
 

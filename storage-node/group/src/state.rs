@@ -114,9 +114,15 @@ pub fn partition_retired(partition: &PartitionRow) -> EngineWrite {
 }
 
 pub(super) fn partition_key(kind: u8, group: GroupId, partition_id: PartitionId) -> Bytes {
-    let mut key = group_prefix(kind, group);
-    key.extend_from_slice(&partition_id.0.to_be_bytes());
-    Bytes::from(key)
+    Bytes::copy_from_slice(&partition_key_bytes(kind, group, partition_id))
+}
+
+/// As [`partition_key`], without an allocation. Strongly consistent reads look such rows up.
+pub(super) fn partition_key_bytes(kind: u8, group: GroupId, partition_id: PartitionId) -> [u8; 13] {
+    let mut key = [kind; 13];
+    key[1..5].copy_from_slice(&group.0.to_be_bytes());
+    key[5..].copy_from_slice(&partition_id.0.to_be_bytes());
+    key
 }
 
 /// Prefix of a partition's deletion marks.
@@ -304,7 +310,7 @@ pub fn is_retired(
     group: GroupId,
     partition_id: PartitionId,
 ) -> Result<bool, EngineError> {
-    Ok(state.get(Keyspace::System, &partition_key(RETIRED, group, partition_id))?.is_some())
+    Ok(state.get(Keyspace::System, &partition_key_bytes(RETIRED, group, partition_id))?.is_some())
 }
 
 /// The keys of items and index entries that `group` holds. Each node removes those of other partitions by itself

@@ -9,6 +9,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// The zeros that one sync of a new file writes: at full speed, and beside the requests of clients.
+const PART_BYTES: usize = 1 << 20;
+const PACED_PART_BYTES: usize = 256 << 10;
+
+/// Gets the bytes that were just written, and may pause. Returns whether it has.
+pub type Pause<'a> = &'a dyn Fn(usize) -> bool;
+
 /// A directory that holds the files of one log.
 pub trait LogDirectory: Send + Sync + 'static {
     /// The names of all files, sorted.
@@ -23,6 +30,19 @@ pub trait LogDirectory: Send + Sync + 'static {
     /// # Errors
     /// [`io::ErrorKind::AlreadyExists`], or any error of the file system.
     fn create(&self, name: &str, length: u64) -> io::Result<Arc<dyn LogFile>>;
+
+    /// As [`LogDirectory::create`], and calls `pause` between the parts of a large file.
+    ///
+    /// # Errors
+    /// As [`LogDirectory::create`].
+    fn create_in_steps(
+        &self,
+        name: &str,
+        length: u64,
+        _pause: Pause<'_>,
+    ) -> io::Result<Arc<dyn LogFile>> {
+        self.create(name, length)
+    }
 
     /// Opens a file for reading and writing.
     ///
@@ -115,6 +135,15 @@ impl LogDirectory for DiskDirectory {
     }
 
     fn create(&self, name: &str, length: u64) -> io::Result<Arc<dyn LogFile>> {
+        self.create_in_steps(name, length, &|_| false)
+    }
+
+    fn create_in_steps(
+        &self,
+        name: &str,
+        length: u64,
+        pause: Pause<'_>,
+    ) -> io::Result<Arc<dyn LogFile>> {
         let file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -122,10 +151,11 @@ impl LogDirectory for DiskDirectory {
             .open(self.path.join(name))?;
         // Writes zeros instead of only reserving room: then the sync of a batch has no metadata to write. Syncs them in
         // parts, because a batch of the log has to wait until the disk has written each part.
-        let zeros = vec![0; 1 << 20];
-        let mut offset = 0;
+        let zeros = vec![0; PART_BYTES];
+        let (mut offset, mut part) = (0, 0);
         while offset < length {
-            let part = usize::try_from(length - offset).unwrap_or(usize::MAX).min(zeros.len());
+            let part_max = if pause(part) { PACED_PART_BYTES } else { PART_BYTES };
+            part = usize::try_from(length - offset).unwrap_or(usize::MAX).min(part_max);
             let chunk = zeros.get(..part).unwrap_or(&zeros);
             file.write_all_at(chunk, offset)?;
             file.sync_data()?;

@@ -30,7 +30,7 @@ pub(crate) struct LogEntry {
 pub(crate) enum Payload {
     /// Nothing: the first entry of a leader's term.
     Blank,
-    /// A command, in the bytes of `LogCommand::encode`.
+    /// One or several commands, in the bytes of `LogCommand::encode_entry`.
     Command(Bytes),
     /// The members from here on.
     Members(Members),

@@ -9,6 +9,7 @@ pub(crate) mod learners;
 mod majority;
 pub(crate) mod member_plan;
 mod members;
+mod proposals;
 mod propose;
 mod read_index;
 mod succession;
@@ -24,19 +25,23 @@ use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::RaftLogStorage as _;
 use openraft::{Instant as _, ServerState};
+use parking_lot::Mutex;
 use stator_engine::Engine;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 use stator_kit::task::boxed;
 use stator_types::Hlc;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use self::proposals::Proposals;
+use self::propose::Proposal;
 use self::read_index::ReadIndex;
 use crate::backing::Backing;
 use crate::entry::LogPosition;
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId, RequestId};
+use crate::levels::Levels;
 use crate::log::GroupLogStorage;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
@@ -75,6 +80,10 @@ struct Inner {
     log: GroupLogStorage,
     outbox: Arc<Outbox>,
     read_index: ReadIndex,
+    proposals: Mutex<Proposals<Proposal>>,
+    /// Tells the task that serves `proposals` of a new one.
+    proposed: Notify,
+    levels: Arc<Levels>,
     prober: Arc<Prober>,
     lease: Arc<Lease>,
     backing: Arc<Backing>,
@@ -111,6 +120,9 @@ impl GroupHandle {
             group,
             node: resources.node,
             read_index: ReadIndex::new(raft.clone(), owner.clone()),
+            proposals: Mutex::default(),
+            proposed: Notify::new(),
+            levels: resources.levels.clone(),
             prober: resources.prober.clone(),
             raft,
             engine: resources.engine.clone(),

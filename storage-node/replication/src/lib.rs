@@ -27,6 +27,7 @@ mod entry;
 mod gate;
 mod group;
 mod ids;
+mod levels;
 mod log;
 mod metrics;
 mod node;
@@ -50,7 +51,7 @@ pub use stator_types::{
 };
 
 pub use self::command::{CommandError, Images, LogCommand};
-pub use self::directory::{DiskDirectory, LogDirectory, LogFile};
+pub use self::directory::{DiskDirectory, LogDirectory, LogFile, Pause};
 pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;

@@ -7,7 +7,7 @@
 //! - The writer reports nothing as durable before it has synced the batch that holds it.
 //! - It writes a batch only after the sync of the batch before. So everything before a readable batch was once durable, and
 //!   damage there is corruption, never an interrupted write: recovery truncates only after the last batch.
-//! - Every segment begins with the votes, purge points and floors of all groups, so any number of the oldest segments can go.
+//! - Every segment begins with the votes, purge points, floors and commit points of all groups, so any number of the oldest segments can go.
 //! - A segment goes when nobody needs an entry of it. If a group still needs entries of an old segment, the writer writes
 //!   them again in the newest. So a group without a majority holds nothing up, nor does one that this node no longer serves.
 //! - The [`watermark`] names only synced batches. Recovery refuses a log that lacks one of them.
@@ -26,6 +26,7 @@ mod segments;
 mod storage;
 mod sync_times;
 mod synced_batch;
+mod turns;
 mod watermark;
 mod writer;
 
@@ -119,12 +120,18 @@ fn start_writer(options: LogOptions<'_>, recovered: Recovered) -> io::Result<Kee
         Execution::Simulated { .. } => Box::new(|work| work()),
     };
     let contents = Arc::new(Mutex::new(recovered.contents));
-    let segments =
-        Segments::new(directory, open.clone(), contents.clone(), run_aside, salt, segment_size)?;
+    let segments = Segments::new(
+        directory,
+        open.clone(),
+        contents.clone(),
+        (run_aside, checkpoint.budget()),
+        salt,
+        segment_size,
+    )?;
     let logs = recovered.groups.into_iter();
     let logs = logs.map(|(group, log)| (group, Arc::new(Mutex::new(log))));
     let logs: GroupLogs = Arc::new(RwLock::new(logs.collect()));
-    let (mut writer, handle) = Writer::new(
+    let (mut writer, handle, requests) = Writer::new(
         segments,
         contents.clone(),
         recovered.marks,
@@ -134,11 +141,9 @@ fn start_writer(options: LogOptions<'_>, recovered: Recovered) -> io::Result<Kee
     );
     writer.open_segment()?;
     match execution {
-        Execution::Threads => {
-            drop(owner.spawn_blocking("log writer", move || writer.run_blocking()));
-        }
+        Execution::Threads => turns::spawn(writer, requests, owner),
         Execution::Simulated { sync_time, .. } => {
-            owner.spawn("log writer", writer.run_simulated(sync_time));
+            owner.spawn("log writer", turns::run_simulated(writer, requests, sync_time));
         }
     }
     Ok(Keeper { logs, contents, open, writer: handle, checkpoint: checkpoint.clone() })

@@ -11,7 +11,9 @@ pub struct ReplicationMetrics {
     pub(crate) log: LogMetrics,
     /// Entries written to the engine, on leaders and followers, of all groups together.
     pub(crate) applied_entries: Counter,
-    /// Entries that took no effect: logged in another term than they were evaluated in, or repeated.
+    /// The commands in these entries.
+    pub(crate) applied_commands: Counter,
+    /// Commands that took no effect: logged in another term than they were evaluated in, or repeated.
     pub(crate) skipped_entries: Counter,
     /// From the proposal to its outcome.
     pub(crate) proposal_seconds: Histogram,
@@ -43,6 +45,7 @@ impl Default for ReplicationMetrics {
         Self {
             log: LogMetrics::default(),
             applied_entries: Counter::default(),
+            applied_commands: Counter::default(),
             skipped_entries: Counter::default(),
             // 0.1 ms to 3.3 s in doublings: an fsync on a fast disk to an election.
             proposal_seconds: Histogram::new(exponential_buckets(0.0001, 2.0, 16)),
@@ -78,8 +81,13 @@ impl ReplicationMetrics {
             self.applied_entries.clone(),
         );
         registry.register(
+            "applied_commands",
+            "Commands in the applied log entries",
+            self.applied_commands.clone(),
+        );
+        registry.register(
             "skipped_entries",
-            "Log entries that took no effect, repeated or evaluated in another term",
+            "Commands in the log that took no effect, repeated or evaluated in another term",
             self.skipped_entries.clone(),
         );
         registry.register_with_unit(
@@ -130,6 +138,12 @@ impl ReplicationMetrics {
     #[must_use]
     pub fn fsyncs(&self) -> u64 {
         self.log.fsyncs.get()
+    }
+
+    /// The entries that this node has applied so far, and the commands in them.
+    #[must_use]
+    pub fn applied(&self) -> (u64, u64) {
+        (self.applied_entries.get(), self.applied_commands.get())
     }
 
     /// Reads that leaders answered by their leases so far.

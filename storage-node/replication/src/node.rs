@@ -256,6 +256,11 @@ impl Replication {
         self.starter.resources.prober.enable_level_3();
     }
 
+    /// Notes that all nodes know format level 4. From then on, commands that wait together share a log entry.
+    pub fn enable_level_4(&self) {
+        self.starter.resources.levels.enable_level_4();
+    }
+
     /// Stops all groups and persists the engine. Hand leaderships to other nodes before, or these wait for an election.
     #[boxed]
     pub async fn shutdown(self) {

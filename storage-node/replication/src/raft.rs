@@ -15,7 +15,7 @@ openraft::declare_raft_types!(
     /// The types of our Raft: standard terms with one leader each, commands as bytes, members without addresses.
     pub(crate) Types:
         D = Command,
-        R = Reply,
+        R = Vec<Reply>,
         NodeId = u64,
         Node = EmptyNode,
         Term = u64,
@@ -33,7 +33,7 @@ pub(crate) type RaftSnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<
 pub(crate) type RaftSnapshot =
     openraft::type_config::alias::SnapshotOf<Types, crate::snapshot::SnapshotData>;
 
-/// A command in the bytes that the log keeps.
+/// The commands of one entry, in the bytes that the log keeps.
 #[derive(Clone, Eq, PartialEq)]
 pub(crate) struct Command(pub(crate) Bytes);
 
@@ -50,10 +50,10 @@ impl fmt::Display for Command {
     }
 }
 
-/// What the state machine answers to whoever proposed an entry.
+/// What the state machine answers for one command of an entry.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum Reply {
-    /// The command took effect, or the entry holds no command.
+    /// The command took effect.
     Applied,
     /// The command took no effect: it was logged in another term than it was evaluated in, or is not well-formed.
     NotExecuted,

@@ -9,6 +9,7 @@ use stator_kit::task::TaskOwner;
 use crate::directory::LogDirectory;
 use crate::gate::Gate;
 use crate::ids::NodeId;
+use crate::levels::Levels;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
 use crate::rpc::{Links, Transport};
@@ -30,6 +31,7 @@ pub(crate) struct Resources {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) links: Arc<Links>,
     pub(crate) prober: Arc<Prober>,
+    pub(crate) levels: Arc<Levels>,
     pub(crate) gate: Arc<Gate>,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) owner: TaskOwner,
@@ -66,6 +68,7 @@ impl Resources {
         let resources = Self {
             node: node_id,
             prober: Arc::new(prober),
+            levels: Arc::default(),
             writer: EngineWriter::start(engine.clone(), execution, &owner),
             checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),
             engine,

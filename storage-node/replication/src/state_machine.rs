@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,13 +14,14 @@ use futures::{Stream, StreamExt as _};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use stator_engine::{Engine, EngineError, Keyspace, WriteBatch};
+use stator_types::{Append, EngineWrite, Hlc};
 use tokio::sync::oneshot;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::Execution;
 use crate::command::LogCommand;
 use crate::entry::{LogPosition, Members};
-use crate::ids::GroupId;
+use crate::ids::{GroupId, RequestId};
 use crate::metrics::ReplicationMetrics;
 use crate::raft::{
     RaftLogId, RaftSnapshot, RaftSnapshotMeta, RaftStoredMembership, Reply, Types, from_log_id,
@@ -37,8 +39,8 @@ use crate::state::rows::{AppliedState, Installing};
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
-/// Entries and bytes after which staged entries are written to the engine.
-const BATCH_ENTRIES_MAX: usize = 256;
+/// Rows and bytes after which staged entries are written to the engine.
+const BATCH_ROWS_MAX: usize = 192;
 const BATCH_SIZE_BYTES_MAX: usize = 1 << 20;
 
 /// The state machine of one group on one node.
@@ -61,12 +63,36 @@ pub(crate) struct StateMachine {
 struct Staged {
     batch: WriteBatch,
     entries: usize,
+    commands: usize,
     size_bytes: usize,
     /// Requests that took effect in this batch, which the engine does not show yet.
     remembered: Vec<Remembered>,
     /// Records appended under each prefix.
     appended: BTreeMap<Bytes, u64>,
-    replies: Vec<(openraft::storage::ApplyResponder<Types>, Reply)>,
+    replies: Vec<(openraft::storage::ApplyResponder<Types>, Vec<Reply>)>,
+}
+
+impl Staged {
+    /// Adds what a command writes. `ordinals` numbers the appends of all commands of its entry.
+    fn add(
+        &mut self,
+        writes: Vec<EngineWrite>,
+        appends: Vec<Append>,
+        log_index: u64,
+        ordinals: &mut RangeInclusive<u16>,
+    ) {
+        for write in writes {
+            match write.value {
+                Some(value) => self.batch.put(write.keyspace, write.key, value),
+                None => self.batch.delete(write.keyspace, write.key),
+            }
+        }
+        for (append, ordinal) in appends.into_iter().zip(ordinals) {
+            let key = append.key(log_index, ordinal);
+            *self.appended.entry(append.prefix).or_default() += 1;
+            self.batch.put(append.keyspace, key, append.value);
+        }
+    }
 }
 
 impl StateMachine {
@@ -133,94 +159,91 @@ impl StateMachine {
         staged: &mut Staged,
         position: LogPosition,
         payload: EntryPayload<crate::raft::Command, u64, openraft::EmptyNode>,
-    ) -> io::Result<Reply> {
+    ) -> io::Result<Vec<Reply>> {
         // Invariant 4: entries are applied one after another, none left out, none twice.
         let next = self.state.applied.map_or(0, |applied| applied.log_index + 1);
         assert_eq!(position.log_index, next, "entries of group {} out of order", self.group);
         self.state.applied = Some(position);
         staged.entries += 1;
         match payload {
-            EntryPayload::Blank => Ok(Reply::Applied),
+            EntryPayload::Blank => Ok(Vec::new()),
             EntryPayload::Membership(membership) => {
                 self.state.members_at = Some(position);
                 self.state.members = from_membership(&membership);
-                Ok(Reply::Applied)
+                Ok(Vec::new())
             }
             EntryPayload::Normal(command) => {
                 staged.size_bytes += command.0.len();
-                let command = LogCommand::decode(&command.0).map_err(io::Error::other)?;
-                self.stage_command(staged, position, command)
+                let commands = LogCommand::decode_entry(&command.0).map_err(io::Error::other)?;
+                self.stage_commands(staged, position, commands)
             }
         }
     }
 
-    fn stage_command(
+    /// Decides the commands of one entry, each by itself. One row remembers all that take effect.
+    fn stage_commands(
         &mut self,
         staged: &mut Staged,
-        position: LogPosition,
-        command: LogCommand,
-    ) -> io::Result<Reply> {
-        // Entries of another leader came in between, so the command was evaluated on data that may have changed.
-        if command.evaluation_term != position.term {
-            self.resources.metrics.skipped_entries.inc();
-            return Ok(Reply::NotExecuted);
-        }
-        if let Some(outcome) = self.first_outcome(staged, position.log_index, &command)? {
-            self.resources.metrics.skipped_entries.inc();
-            return Ok(Reply::Repeated(outcome));
-        }
-        self.state.hlc = self.state.hlc.max(command.hlc);
-        self.remember(staged, position.log_index, &command);
-        for write in command.writes {
-            match write.value {
-                Some(value) => staged.batch.put(write.keyspace, write.key, value),
-                None => staged.batch.delete(write.keyspace, write.key),
+        LogPosition { term, log_index }: LogPosition,
+        commands: Vec<LogCommand>,
+    ) -> io::Result<Vec<Reply>> {
+        self.progress.remembered().forget(log_index, self.state.hlc);
+        staged.commands += commands.len();
+        staged.batch.reserve(commands.len() + 2);
+        let mut row =
+            Remembered { log_index, hlc: Hlc::ZERO, requests: Vec::with_capacity(commands.len()) };
+        let (mut replies, mut ordinals) = (Vec::with_capacity(commands.len()), 0..=u16::MAX);
+        for command in commands {
+            // Entries of another leader came in between, so the command was evaluated on data that may have changed.
+            let reply = if command.evaluation_term != term {
+                Reply::NotExecuted
+            } else {
+                self.first_outcome(staged, &row, command.request_id)?
+                    .map_or(Reply::Applied, Reply::Repeated)
+            };
+            if reply == Reply::Applied {
+                row.hlc = row.hlc.max(command.hlc);
+                row.requests.push((command.request_id, command.outcome));
+                staged.add(command.writes, command.appends, log_index, &mut ordinals);
+            } else {
+                self.resources.metrics.skipped_entries.inc();
             }
+            replies.push(reply);
         }
-        for (ordinal, append) in (0_u16..).zip(command.appends) {
-            let key = append.key(position.log_index, ordinal);
-            *staged.appended.entry(append.prefix).or_default() += 1;
-            staged.batch.put(append.keyspace, key, append.value);
+        if !row.requests.is_empty() {
+            self.state.hlc = self.state.hlc.max(row.hlc);
+            staged.batch.put(
+                Keyspace::System,
+                Remembered::key(self.group, log_index),
+                row.encode(),
+            );
+            self.progress.remembered().add(&row);
+            staged.remembered.push(row);
         }
-        Ok(Reply::Applied)
+        Ok(replies)
     }
 
-    /// The outcome of an earlier command with this command's request id, if that is remembered.
+    /// The outcome of an earlier command with this request id, if that is remembered. `own` has those of the same entry.
     fn first_outcome(
         &self,
         staged: &Staged,
-        log_index: u64,
-        command: &LogCommand,
+        own: &Remembered,
+        request: RequestId,
     ) -> io::Result<Option<Bytes>> {
-        let request = command.request_id;
-        let place = {
-            let mut remembered = self.progress.remembered();
-            remembered.forget(log_index, self.state.hlc);
-            remembered.place(request)
+        let Some(place) = self.progress.remembered().place(request) else {
+            return Ok(own.outcome(request));
         };
-        let Some(place) = place else { return Ok(None) };
-        if let Some(first) = staged.remembered.iter().find(|row| row.log_index == place) {
-            return Ok((first.request == request).then(|| first.outcome.clone()));
-        }
-        outcome_at(&*self.resources.engine, self.group, place, request).map_err(io::Error::other)
-    }
-
-    fn remember(&self, staged: &mut Staged, log_index: u64, command: &LogCommand) {
-        let row = Remembered {
-            log_index,
-            request: command.request_id,
-            hlc: command.hlc,
-            outcome: command.outcome.clone(),
+        let earlier = match staged.remembered.iter().find(|row| row.log_index == place) {
+            Some(row) => row.outcome(request),
+            None => outcome_at(&*self.resources.engine, self.group, place, request)
+                .map_err(io::Error::other)?,
         };
-        let key = Remembered::key(self.group, log_index);
-        staged.batch.put(Keyspace::System, key, row.encode());
-        staged.remembered.push(row);
-        self.progress.remembered().add(log_index, command.request_id, command.hlc);
+        Ok(earlier.or_else(|| own.outcome(request)))
     }
 
     /// Writes the staged entries and the applied index in one batch, and answers those who proposed.
     async fn commit(&mut self, staged: &mut Staged) -> io::Result<()> {
-        let Staged { mut batch, entries, appended, replies, .. } = std::mem::take(staged);
+        let Staged { mut batch, entries, commands, appended, replies, .. } = std::mem::take(staged);
         if entries == 0 {
             return Ok(());
         }
@@ -228,6 +251,7 @@ impl StateMachine {
         self.resources.writer.write(batch).await.map_err(io::Error::other)?;
         self.meetings.written(self.applied_index().unwrap_or_default(), &*self.resources.engine);
         self.resources.metrics.applied_entries.inc_by(entries as u64);
+        self.resources.metrics.applied_commands.inc_by(commands as u64);
         self.progress.set(&self.state);
         self.progress.add_appended(appended);
         for (responder, reply) in replies {
@@ -274,7 +298,7 @@ impl RaftStateMachine<Types> for StateMachine {
             let reply = self.stage(&mut staged, position, entry.payload)?;
             staged.replies.extend(responder.map(|responder| (responder, reply)));
             if self.meetings.staged(position.log_index)
-                || staged.entries >= BATCH_ENTRIES_MAX
+                || staged.batch.writes().len() >= BATCH_ROWS_MAX
                 || staged.size_bytes >= BATCH_SIZE_BYTES_MAX
             {
                 self.commit(&mut staged).await?;

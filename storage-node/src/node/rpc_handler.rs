@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
+use prometheus_client::metrics::counter::Counter;
 use stator_database::Database;
 use stator_replication::Replication;
 use stator_replication::rpc::{NodeId, RpcError, RpcHandler, Service};
@@ -17,6 +18,7 @@ use stator_volume::identity::{Bootstrap, VolumeIdentity};
 pub(super) struct NodeRpc {
     bootstrap: Arc<Bootstrap>,
     serving: RwLock<Option<Serving>>,
+    calls: Counter,
 }
 
 /// What answers calls for Raft and for data, once the node is part of a cluster.
@@ -27,8 +29,8 @@ struct Serving {
 }
 
 impl NodeRpc {
-    pub(super) fn new(bootstrap: Arc<Bootstrap>) -> Self {
-        Self { bootstrap, serving: RwLock::new(None) }
+    pub(super) fn new(bootstrap: Arc<Bootstrap>, calls: Counter) -> Self {
+        Self { bootstrap, serving: RwLock::new(None), calls }
     }
 
     /// Begins to answer calls for Raft and for data.
@@ -54,6 +56,7 @@ impl RpcHandler for NodeRpc {
         service: Service,
         payload: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, RpcError>> {
+        self.calls.inc();
         let serving = self.serving.read().clone();
         if service == Service::Bootstrap {
             if let Some(Serving { database, .. }) = serving.clone()
@@ -90,7 +93,7 @@ impl RpcHandler for NodeRpc {
         }
         match service {
             Service::Raft => Box::pin(async move { serving.replication.handle_rpc(payload).await }),
-            Service::Data => Box::pin(serving.database.handle(payload)),
+            Service::Data => serving.database.handle(payload),
             Service::Bootstrap => unreachable!("answered above"),
         }
     }

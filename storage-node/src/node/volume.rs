@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use stator_engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
+use stator_engine::{Budget, DiskEngine, Engine, EngineOptions, Journal, MemoryEngine};
+use stator_formats::FormatLevel;
 use stator_replication as replication;
 use stator_replication::{DiskDirectory, LogDirectory, NodeId, Timing};
 use stator_rollback::guard::RollbackGuard;
@@ -57,12 +58,20 @@ impl Volume {
         Disk::new(directory, metrics)
     }
 
-    pub(super) fn engine(&self) -> Result<Arc<dyn Engine>, StartError> {
+    /// Opens the engine of a volume that demands `level` of its program.
+    pub(super) fn engine(
+        &self,
+        level: FormatLevel,
+        seed: u64,
+    ) -> Result<Arc<dyn Engine>, StartError> {
         if self.in_memory {
             return Ok(Arc::new(MemoryEngine::new()));
         }
-        let options = FjallOptions::default();
-        Ok(Arc::new(FjallEngine::open(&self.path.join(ENGINE), &options)?))
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let budget = Budget::of(u32::try_from(processors).unwrap_or(u32::MAX));
+        let options = EngineOptions { seed, budget, ..EngineOptions::default() };
+        let journal = if level >= FormatLevel::ONE_JOURNAL { Journal::Log } else { Journal::Own };
+        Ok(Arc::new(DiskEngine::open(&self.path.join(ENGINE), &options, journal)?))
     }
 
     /// Refuses an empty directory if the node has had a log. Otherwise a node without its engine and its log would vote like a new one.

@@ -75,6 +75,8 @@ async fn the_volume_of_commit_008d308_opens_whole() {
     assert!(raised && said.contains("writes formats of level 4"), "{said}");
     assert_eq!(volume_level(&volume), 4);
     compare(&changed, &contents::read(&client, node.api).await);
+    eventually("converted", || async { !volume.join("engine/keyspaces").exists() }).await;
+    compare(&changed, &contents::read(&client, node.api).await);
     node.kill();
     node.start();
     node.wait_ready(&client).await;

@@ -20,8 +20,14 @@ use crate::harness::{Client, Cluster, Process, SOON, add_hit, dev, eventually, h
 const KEYS: u32 = 12;
 /// Each round adds one to each item.
 const ROUNDS: u32 = 4;
-/// The marker of the keyspace of items. Without it, fjall deletes all items.
-const MARKER: &str = "engine/keyspaces/3/current";
+
+/// The file that names all other files of the engine, relative to `volume`. Each flush gives it another name.
+pub(crate) fn marker(volume: &Path) -> PathBuf {
+    let files = fs::read_dir(volume.join("engine/trees")).unwrap().flatten();
+    let number =
+        |file: fs::DirEntry| file.file_name().to_str()?.strip_prefix("cut-")?.parse::<u64>().ok();
+    format!("engine/trees/cut-{}", files.filter_map(number).max().unwrap_or_default()).into()
+}
 
 /// How the node ends before its volume is harmed.
 #[derive(Clone, Copy, Debug)]
@@ -38,15 +44,14 @@ async fn add_round(client: &Client, port: u16) {
 
 /// Makes the engine of `volume` write a table of items: it does so when it removes a table.
 async fn flush(client: &Client, port: u16, volume: &Path, table: &str) {
-    let marker = || fs::read(volume.join(MARKER)).unwrap();
-    let before = marker();
+    let before = marker(volume);
     client.create_table(port, table).await;
     client.put_item(port, table, &pk(0)).await;
     client.call(port, "DeleteTable", json!({"TableName": table})).await;
-    eventually("flushed", || async { marker() != before }).await;
+    eventually("flushed", || async { marker(volume) != before }).await;
 }
 
-/// Gives the volume of `node` tables, three segments and rows that only the journal has, and stops the node. Copies the volume to
+/// Gives the volume of `node` tables, three segments and rows that only the log has, and stops the node. Copies the volume to
 /// `earlier` on the way. The node at `port` takes the writes.
 async fn fill(client: &Client, port: u16, node: &mut Process, paths: [&Path; 2], stop: Stop) {
     let [volume, earlier] = paths;
@@ -120,7 +125,7 @@ async fn harm_a_single_node(stop: Stop) {
     copy(volume, &intact);
 
     let refused =
-        [Harm::of(MARKER, Kind::Missing), Harm::of(newest_segment(volume), Kind::Outdated)];
+        [Harm::of(marker(volume), Kind::Missing), Harm::of(newest_segment(volume), Kind::Outdated)];
     let recovered = [Harm::of("identity", Kind::Missing), Harm::of("engine", Kind::Missing)];
     let others = Harm::some(Harm::all(&intact, &earlier), "STATOR_VOLUME_HARMS", 3, stop as u64);
     for harm in refused.iter().chain(&recovered).chain(&others) {
@@ -169,7 +174,7 @@ async fn harm_one_of_three(stop: Stop) {
     }
 
     let repaired = match stop {
-        Stop::Clean => Harm::of(MARKER, Kind::Missing),
+        Stop::Clean => Harm::of(marker(&volume), Kind::Missing),
         Stop::Kill => Harm::of(newest_segment(&volume), Kind::Missing),
     };
     let all = Harm::all(&volume, &earlier);
@@ -208,12 +213,13 @@ async fn one_of_three_nodes_recovers_or_is_repaired_after_a_kill() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incomplete_volume_neither_votes_nor_is_erased_while_a_peer_is_away() {
     let (mut cluster, client) = Cluster::with_orders().await;
-    let (marker, port) = (cluster.data_dir(2).join(MARKER), cluster.nodes[0].api);
+    let (volume, port) = (cluster.data_dir(2), cluster.nodes[0].api);
     for _ in 0..ROUNDS {
         add_round(&client, port).await;
     }
     cluster.nodes[2].kill();
     cluster.nodes[1].kill();
+    let marker = volume.join(marker(&volume));
     let contents = fs::read(&marker).unwrap();
     fs::remove_file(&marker).unwrap();
     cluster.nodes[2].start();
@@ -274,12 +280,13 @@ async fn a_region_with_an_incomplete_volume_is_refused_and_the_others_serve() {
     other.create_table(port, "orders").await;
     other.put_item(node.api, "orders", &pk(0)).await;
     assert!(node.terminate());
-    let marker = volume.path().join("regions/eu-west-1").join(MARKER);
+    let region = volume.path().join("regions/eu-west-1");
+    let marker = region.join(marker(&region));
     let contents = fs::read(&marker).unwrap();
     fs::remove_file(&marker).unwrap();
     node.start();
     node.wait_ready(&own).await;
-    let refusal = format!("{} is missing", marker.display());
+    let refusal = format!("{} is missing", marker.with_file_name("cut-*").display());
     eventually("refused", || answers(&refusal)).await;
     own.create_table(node.api, "orders").await;
     fs::write(marker, contents).unwrap();

@@ -11,6 +11,7 @@
 mod api;
 mod backup_store;
 mod backups;
+mod budgets;
 mod clocks;
 mod cluster;
 mod console;

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use serde_json::json;
-use stator_engine::{Direction, Engine as _, FjallEngine, FjallOptions, Keyspace};
+use stator_engine::{Direction, DiskEngine, Engine as _, EngineOptions, Journal, Keyspace};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{SOON, dev};
@@ -15,7 +15,9 @@ const ITEMS: usize = 60;
 
 /// The keys of all rows, in every keyspace, whose key or value has the needle.
 fn found(directory: &std::path::Path) -> Vec<(Keyspace, Vec<u8>)> {
-    let engine = FjallEngine::open(&directory.join("engine"), &FjallOptions::default()).unwrap();
+    let engine =
+        DiskEngine::open(&directory.join("engine"), &EngineOptions::default(), Journal::Log)
+            .unwrap();
     let holds = |bytes: &[u8]| bytes.windows(NEEDLE.len()).any(|window| window == NEEDLE);
     let mut found = Vec::new();
     for keyspace in Keyspace::ALL {

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use stator_engine::{Direction, Engine as _, FjallEngine, FjallOptions, Keyspace, WriteBatch};
+use stator_engine::{
+    Direction, DiskEngine, Engine as _, EngineOptions, Journal, Keyspace, WriteBatch,
+};
 use stator_kit::task::blocking;
 
 use crate::harness::{
@@ -52,10 +54,9 @@ async fn filled_cluster() -> (Cluster, Arc<Client>) {
 /// The file of a volume that has the items, once the engine has listed it.
 async fn file_of_items(volume: &Path) -> PathBuf {
     let find = || {
-        let keyspaces = fs::read_dir(volume.join("engine/keyspaces")).unwrap().flatten();
-        let folders = keyspaces.filter_map(|entry| fs::read_dir(entry.path().join("tables")).ok());
-        folders.flatten().flatten().map(|entry| entry.path()).find(|path| {
-            let list = path.parent().unwrap().with_file_name("current").metadata();
+        let files = fs::read_dir(volume.join("engine/trees/items/tables")).unwrap();
+        files.flatten().map(|entry| entry.path()).find(|path| {
+            let list = volume.join(crate::incomplete_volume::marker(volume)).metadata();
             let (Ok(file), Ok(list)) = (path.metadata(), list) else { return false };
             let is_listed = list.modified().unwrap() >= file.modified().unwrap();
             is_listed && file.len() > (ITEMS * TEXT_BYTES / 4) as u64
@@ -140,7 +141,7 @@ async fn a_replica_that_differs_is_not_read_and_is_kept_until_the_others_are_who
     assert!(cluster.nodes[2].terminate());
     {
         let path = cluster.data_dir(2).join("engine");
-        let engine = FjallEngine::open(&path, &FjallOptions::default()).unwrap();
+        let engine = DiskEngine::open(&path, &EngineOptions::default(), Journal::Log).unwrap();
         let all = Bound::Unbounded;
         let mut rows = engine.scan(Keyspace::Items, all, all, Direction::Forward).flatten();
         let (key, _) = rows.find(|(_, value)| value.len() > TEXT_BYTES).unwrap();

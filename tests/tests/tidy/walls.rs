@@ -94,7 +94,8 @@ fn every_write_goes_through_the_checks_of_the_leader() {
     let node = root().join("storage-node");
     let mut users = sources(&node);
     users.retain(|(file, text)| {
-        text.contains("LogCommand") && !file.starts_with(node.join("replication"))
+        let is_below = |folder| file.starts_with(node.join(folder));
+        text.contains("LogCommand") && !is_below("replication") && !is_below("layers")
     });
     let users: Vec<_> = users.into_iter().map(|(file, _)| file).collect();
     assert_eq!(users, [node.join("group/src/leader.rs")]);

@@ -22,8 +22,8 @@ use crate::native::{
     AttributeLists, DataRequest, Encoded, ListId, Maps, Method, NO_ERROR, Shape, Translated,
     encode_answer, encode_failure, joined, next_part,
 };
-use crate::operations::Call;
 use crate::operations::item_lookup::Lookup;
+use crate::operations::{Call, item_key};
 use crate::upstream::TableError;
 
 /// Pauses before the node sends again what a BatchWriteItem has left unprocessed: a second and a half in all.
@@ -38,14 +38,14 @@ const PAUSES: [Duration; 5] = [
 impl NativeService {
     pub(super) async fn data(
         &self,
-        sender: Sender,
+        (sender, now): (Sender, Instant),
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
         memory: &Reservation,
     ) -> Bytes {
         let trace = self.clients.front.trace(&HeaderMap::new(), method.operation());
-        match trace.scope(self.try_data(sender, method, request, maps, memory)).await {
+        match trace.scope(self.try_data((sender, now), method, request, maps, memory)).await {
             Ok(bytes) => bytes,
             Err(mut refusal) => {
                 trace.record_answer(refusal.status, &mut refusal.request_id);
@@ -56,7 +56,7 @@ impl NativeService {
 
     async fn try_data(
         &self,
-        sender: Sender,
+        (sender, now): (Sender, Instant),
         method: Method,
         request: &DataRequest<'_>,
         maps: Maps,
@@ -70,7 +70,7 @@ impl NativeService {
             && method == Method::GetItem
             && !self.clients.proxy.auditor.wants_reads()
         {
-            let hit = self.hit(&sender, request).await?;
+            let hit = self.hit(&sender, request, now).await?;
             if let Some(bytes) = hit {
                 memory.keep(bytes.len()).await?;
                 Trace::current().record_answer(StatusCode::OK, &mut None);
@@ -164,6 +164,7 @@ impl NativeService {
         &self,
         sender: &Sender,
         request: &DataRequest<'_>,
+        now: Instant,
     ) -> Result<Option<Bytes>, Answer> {
         let proxy = &self.clients.proxy;
         let Some(name) = request.tables.first() else {
@@ -173,17 +174,17 @@ impl NativeService {
         let admitted = |schema: &KeySchema| {
             request.whole_item(schema).filter(|key| proxy.admits_item(sender, name, key))
         };
-        let Lookup::Hit(entry, item) = proxy.look_up_item(name, admitted).await? else {
+        let Lookup::Hit(table, key, item) = proxy.look_up_item(name, now, admitted).await? else {
             return Ok(None);
         };
         if let Some(encoded) = item.native() {
             return Ok(Some(encoded.clone()));
         }
         let answer = Answer::item(&item, CacheOutcome::Hit);
-        let shape = Shape::whole_item(entry.table.key_schema.clone());
+        let shape = Shape::whole_item(table.key_schema.clone());
         let encoded = Box::pin(self.try_encode(sender, &shape, Maps::Definite, &answer)).await?;
         if encoded.first() == Some(&NO_ERROR) {
-            proxy.items.add_native(entry.key, &item, encoded.clone());
+            proxy.items.add_native(item_key(table.handle.id(), &key), &item, encoded.clone());
         }
         Ok(Some(encoded))
     }

@@ -2,6 +2,7 @@
 //! than to hash many small parts.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
@@ -16,6 +17,11 @@ pub(super) const SIGNATURE_PARAMETER: &str = "X-Amz-Signature";
 
 /// Enough bytes for the canonical requests of SDKs, with a session token. The buffer grows for longer ones.
 const REQUEST_CAPACITY: usize = 2_048;
+
+thread_local! {
+    /// The buffer of the last request. The limit of a request's head bounds it.
+    static TEXT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// The parts of a request that its signature covers.
 pub(super) struct SignedParts<'a> {
@@ -36,7 +42,8 @@ impl SignedParts<'_> {
         timestamp: &BasicText,
         scope: Scope<'_>,
     ) -> hmac::Tag {
-        let mut text = Vec::with_capacity(REQUEST_CAPACITY);
+        let mut text = TEXT.take();
+        text.reserve(REQUEST_CAPACITY);
         self.write(&mut |bytes| text.extend_from_slice(bytes));
         let request_hash = hex_digest(digest(&SHA256, &text).as_ref());
         text.clear();
@@ -57,7 +64,10 @@ impl SignedParts<'_> {
         ] {
             text.extend_from_slice(part);
         }
-        hmac::sign(key, &text)
+        let signature = hmac::sign(key, &text);
+        text.clear();
+        TEXT.set(text);
+        signature
     }
 
     /// Feeds the canonical request to `sink`.

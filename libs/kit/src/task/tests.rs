@@ -21,24 +21,6 @@ async fn a_shutdown_waits_for_tasks_that_watch_the_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_seen_through_runs_in_place_and_outlives_its_caller() {
-    let owner = TaskOwner::new("test");
-    let here = owner.see_through("write", async { 7 });
-    assert_eq!((here.await, owner.running()), (7, 0), "no task is needed");
-
-    let done = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&done);
-    let slow = owner.see_through("write", async move {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        flag.store(true, Ordering::SeqCst);
-    });
-    let late = tokio::time::timeout(Duration::from_secs(1), slow).await;
-    assert!(late.is_err() && !done.load(Ordering::SeqCst));
-    assert_eq!(owner.shutdown(GRACE).await, ShutdownReport::default());
-    assert!(done.load(Ordering::SeqCst), "it went on as a task");
-}
-
-#[tokio::test(start_paused = true)]
 async fn whoever_is_overdue_is_named_and_aborted() {
     let owner = TaskOwner::new("test");
     let (alive, dropped) = oneshot::channel::<()>();

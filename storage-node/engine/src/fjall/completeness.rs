@@ -4,22 +4,15 @@
 //! outdated `current` does not list. It replays whichever journals it finds. So this check comes first, and changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::{fs, io};
 
-use lsm_tree::{Cache, Checksum, Table};
-
-use super::creation::if_found;
+use super::folders::{self, OWN_KEYSPACE, folder_of};
 use super::journal::{self, SEALED_LENGTH_MIN, Summary};
 use super::manifest::Manifest;
-use super::tree_files::{self, OWN_KEYSPACE, folder_of};
-use super::verify::is_loss;
 use super::{journal_path, journals};
 use crate::EngineError;
-
-const MISSING: &str = "is missing";
-const OUTDATED: &str = "is truncated or outdated";
+use crate::tree::files::{self, MISSING, OUTDATED, if_found, incomplete, io_error, unreadable};
 
 /// What the folder of one keyspace holds.
 struct Tree {
@@ -41,7 +34,7 @@ pub(super) fn check(directory: &Path) -> Result<Option<(PathBuf, Summary)>, Engi
     }
     let mut needed: BTreeSet<u64> = manifest.keyspaces.keys().copied().collect();
     needed.extend(summaries.values().flat_map(|summary| &summary.keyspaces));
-    for id in tree_files::keyspaces(directory).map_err(io_error)? {
+    for id in folders::keyspaces(directory).map_err(io_error)? {
         // A crash may leave a new keyspace without `current`, but not with tables.
         let tables = if_found(fs::read_dir(folder_of(directory, id).join("tables")));
         let has_tables = tables.map_err(io_error)?.is_some_and(|mut all| all.next().is_some());
@@ -71,32 +64,13 @@ pub(super) fn check(directory: &Path) -> Result<Option<(PathBuf, Summary)>, Engi
 
 fn read_tree(folder: &Path, oldest_version: u64) -> Result<Tree, EngineError> {
     let current = folder.join("current");
-    let (version, checksum) = tree_files::current_version(folder).map_err(unreadable(&current))?;
+    let (version, checksum) = files::current_version(folder).map_err(unreadable(&current))?;
     if version < oldest_version {
         return Err(incomplete(current, OUTDATED));
     }
-    let path = folder.join(format!("v{version}"));
-    let Some(bytes) = if_found(fs::read(&path)).map_err(unreadable(&path))? else {
-        // After a kill, the manifest may be as old as an outdated `current`.
-        return Err(incomplete(path, "is missing, or the file `current` beside it is outdated"));
-    };
-    let is_intact = xxhash_rust::xxh3::xxh3_128(&bytes) == checksum;
-    let Some(tables) = is_intact.then(|| tree_files::tables(&bytes)).flatten() else {
-        return Err(incomplete(path, "does not match its checksum"));
-    };
-    let (cache, mut flushed) = (Arc::new(Cache::with_capacity_bytes(0)), None);
-    for id in tables {
-        let path = folder.join("tables").join(id.to_string());
-        let (unused, cache) = (Checksum::from_raw(0), Arc::clone(&cache));
-        match Table::recover(path.clone(), unused, 0, 0, cache, None, false, false) {
-            Ok(table) => flushed = flushed.max(Some(table.get_highest_seqno())),
-            // A file that is shorter than its trailer fails with `InvalidInput`.
-            Err(lsm_tree::Error::Io(cause)) if cause.kind() != io::ErrorKind::InvalidInput => {
-                return Err(unreadable(&path)(cause));
-            }
-            Err(_) => return Err(incomplete(path, "is truncated or damaged")),
-        }
-    }
+    // After a kill, the manifest may be as old as an outdated `current`.
+    let if_missing = "is missing, or the file `current` beside it is outdated";
+    let flushed = files::check_version(folder, (version, checksum), if_missing)?;
     Ok(Tree { version, flushed })
 }
 
@@ -139,23 +113,6 @@ fn lost_journal(
         (Some(_), Some(_), None) => Some((newest, OUTDATED)),
         _ => None,
     }
-}
-
-fn incomplete(path: PathBuf, problem: &'static str) -> EngineError {
-    EngineError::Incomplete { path, problem }
-}
-
-fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> EngineError {
-    move |cause| match cause.kind() {
-        io::ErrorKind::NotFound => incomplete(path.to_owned(), MISSING),
-        io::ErrorKind::UnexpectedEof => incomplete(path.to_owned(), OUTDATED),
-        _ if is_loss(&cause) => incomplete(path.to_owned(), "cannot be read"),
-        _ => io_error(cause),
-    }
-}
-
-fn io_error(cause: io::Error) -> EngineError {
-    EngineError::Io(Box::new(cause))
 }
 
 #[cfg(test)]

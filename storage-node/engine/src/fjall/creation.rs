@@ -7,6 +7,8 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use crate::tree::files::if_found;
+
 const FIRST_JOURNAL: &str = "0.jnl";
 /// The keyspace in which fjall lists the others.
 const OWN_KEYSPACE: &str = "0";
@@ -52,17 +54,10 @@ fn may_have_data(directory: &Path) -> io::Result<bool> {
     }
 }
 
-pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Engine as _, FjallEngine, FjallOptions, Keyspace, WriteBatch};
+    use crate::{Engine as _, EngineOptions, FjallEngine, Keyspace, WriteBatch};
 
     fn directory_with(files: &[(&str, &[u8])]) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
@@ -86,7 +81,7 @@ mod tests {
         ];
         for done in 1..=steps.len() {
             let directory = directory_with(&steps[..done]);
-            let open = || FjallEngine::open(directory.path(), &FjallOptions::default());
+            let open = || FjallEngine::open(directory.path(), &EngineOptions::default());
             let engine = open().unwrap_or_else(|error| panic!("after {done} steps: {error}"));
             let mut batch = WriteBatch::new();
             batch.put(Keyspace::Items, "a", "1");
@@ -110,7 +105,7 @@ mod tests {
         let directory = directory_with(&[("lock", b""), ("0.jnl", b"")]);
         let lock = File::open(directory.path().join("lock")).unwrap();
         lock.lock().unwrap();
-        assert!(FjallEngine::open(directory.path(), &FjallOptions::default()).is_err());
+        assert!(FjallEngine::open(directory.path(), &EngineOptions::default()).is_err());
         assert!(directory.path().join("0.jnl").exists());
     }
 }

@@ -14,11 +14,11 @@ use fjall::{AbstractTree as _, Database, PersistMode};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::creation::if_found;
+use super::folders::{OWN_KEYSPACE, folder_of};
 use super::seal::Sealer;
-use super::tree_files::{OWN_KEYSPACE, current_version, folder_of};
 use super::watch::Watch;
 use super::{Keyspaces, journal, journal_path, journals};
+use crate::tree::files::{current_version, if_found};
 
 const FILE: &str = "manifest";
 const FRESH_FILE: &str = "manifest.new";

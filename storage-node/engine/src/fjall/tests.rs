@@ -5,37 +5,13 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use super::*;
+use crate::fixtures::{count, fill, key};
 
 /// Longest wait for anything that must happen.
 const SOON: Duration = Duration::from_secs(60);
 
 fn open(directory: &Path) -> FjallEngine {
-    FjallEngine::open(directory, &FjallOptions::default()).unwrap()
-}
-
-/// Key `number` of the rows that begin with `prefix`.
-fn key(prefix: u8, number: u64) -> Vec<u8> {
-    [&[prefix][..], &number.to_be_bytes()].concat()
-}
-
-/// Puts rows of 1 KB that no compression makes smaller.
-fn fill(engine: &FjallEngine, prefix: u8, rows: u64) {
-    let mut random = StdRng::seed_from_u64(u64::from(prefix));
-    for first in (0..rows).step_by(500) {
-        let mut batch = WriteBatch::new();
-        for number in first..rows.min(first + 500) {
-            let mut value = vec![0; 1_000];
-            random.fill_bytes(&mut value);
-            batch.put(Keyspace::Items, key(prefix, number), value);
-        }
-        engine.write(batch).unwrap();
-    }
-}
-
-fn count(engine: &FjallEngine, prefix: u8) -> usize {
-    let (lower, upper) = ([prefix], [prefix + 1]);
-    let (lower, upper) = (Bound::Included(&lower[..]), Bound::Excluded(&upper[..]));
-    engine.scan(Keyspace::Items, lower, upper, Direction::Forward).map(Result::unwrap).count()
+    FjallEngine::open(directory, &EngineOptions::default()).unwrap()
 }
 
 /// Bytes of all files that hold rows; journals are not among them.
@@ -162,7 +138,7 @@ fn writing_at_full_speed_never_stands_still() {
     let seconds = seconds.map_or(4, |seconds| seconds.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
     // Small, so that a short run flushes and compacts as often as a long one.
-    let options = FjallOptions { memtable_size_bytes_max: 1 << 20, ..FjallOptions::default() };
+    let options = EngineOptions { memtable_size_bytes_max: 2 << 20, ..EngineOptions::default() };
     let engine = FjallEngine::open(directory.path(), &options).unwrap();
     // Made ahead: random bytes cost more than writing them.
     let mut noise = vec![0; 1 << 20];
@@ -194,7 +170,7 @@ fn writing_at_full_speed_never_stands_still() {
             assert!(tree.l0_run_count() < 30, "fjall stops writers at 30 runs");
             for keyspace in [Keyspace::Items, Keyspace::System] {
                 let held = engine.keyspaces.of(keyspace).tree.active_memtable().size();
-                let is_sealed_early = held <= options.memtable_size_bytes_max;
+                let is_sealed_early = held <= engine.memtable_size_bytes_max;
                 assert!(is_sealed_early, "a memtable of {keyspace:?} grew to {held} bytes");
             }
         }
@@ -235,7 +211,7 @@ fn writing_at_full_speed_never_stands_still() {
 fn the_journal_that_is_written_back_is_fjalls_newest() {
     let directory = tempfile::tempdir().unwrap();
     assert!(newest_journal(directory.path()).is_err());
-    let engine = FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+    let engine = FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
     let first = newest_journal(directory.path()).unwrap();
     assert!(first.is_file());
     engine.write_back();
@@ -260,7 +236,7 @@ fn a_journal_that_lacks_a_page_goes_back_to_before_it() {
     let mut kept = 0;
     for lost in [1, 2, 6, 11] {
         let directory = tempfile::tempdir().unwrap();
-        let engine = FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+        let engine = FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
         let write = |number: u8| {
             let mut batch = WriteBatch::new();
             batch.put(Keyspace::Items, vec![number], vec![number; 3000]);
@@ -279,7 +255,7 @@ fn a_journal_that_lacks_a_page_goes_back_to_before_it() {
         bytes[page..page + PAGE].fill(0);
         std::fs::write(&journal, &bytes).unwrap();
 
-        let engine = FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+        let engine = FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
         let last = engine.get(Keyspace::System, b"last").unwrap().unwrap()[0];
         assert!((3..29).contains(&last), "page {lost}: back to {last}");
         for number in 1..30 {
@@ -295,7 +271,7 @@ fn a_journal_that_lacks_a_page_goes_back_to_before_it() {
 #[test]
 fn a_whole_journal_loses_nothing_but_zeros_and_only_when_it_is_free() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+    let engine = FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
     let mut batch = WriteBatch::new();
     batch.put(Keyspace::Items, "key", vec![7; 10_000]);
     batch.delete(Keyspace::Catalog, "other");

@@ -27,6 +27,12 @@ impl RecordingEngine {
         Self::of(MemoryEngine::crashable(), written)
     }
 
+    /// As [`MemoryEngine::without_journal`].
+    #[must_use]
+    pub fn without_journal(self) -> Self {
+        Self { inner: self.inner.without_journal(), ..self }
+    }
+
     fn of(inner: MemoryEngine, written: &Written) -> Self {
         let (is_damaged, suspicions) = Default::default();
         Self { inner, written: Arc::clone(written), is_damaged, suspicions }
@@ -85,5 +91,9 @@ impl Engine for RecordingEngine {
 
     fn persist(&self) -> Result<(), EngineError> {
         self.inner.persist()
+    }
+
+    fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {
+        self.inner.flushed()
     }
 }

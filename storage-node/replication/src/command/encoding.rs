@@ -10,20 +10,54 @@ use stator_types::{APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, Hlc};
 use super::{CommandError, Images, LogCommand};
 use crate::ids::{PartitionId, RequestId};
 
-/// The newest version that this build reads. A command without appends is written as version 1.
-pub(super) const FORMAT_VERSION: u8 = 2;
+/// The newest version that this build reads. A command without appends is written as version 1, and one with appends as version 2.
+pub(super) const FORMAT_VERSION: u8 = SEVERAL;
+/// The version of an entry with several commands, since format level 4. Their number (u16) and the commands follow.
+const SEVERAL: u8 = 3;
 
 impl LogCommand {
     /// Returns the command as the log stores it, in the oldest format version that can hold it.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let writes: usize = self
-            .writes
-            .iter()
-            .map(|write| 10 + write.key.len() + write.value.as_ref().map_or(0, Bytes::len))
-            .sum();
+        Self::encode_entry(std::iter::once(self))
+    }
+
+    /// Returns the payload of a log entry with these commands. They have at most [`APPENDS_MAX`] appends together.
+    pub(crate) fn encode_entry<'a>(
+        commands: impl ExactSizeIterator<Item = &'a Self> + Clone,
+    ) -> Bytes {
         let mut out =
-            BytesMut::with_capacity(128 + self.origin_region.len() + self.outcome.len() + writes);
+            BytesMut::with_capacity(3 + commands.clone().map(Self::size_bytes).sum::<usize>());
+        if commands.len() > 1 {
+            out.put_u8(SEVERAL);
+            out.put_u16(u16::try_from(commands.len()).unwrap_or(u16::MAX));
+        }
+        commands.for_each(|command| command.write(&mut out));
+        out.freeze()
+    }
+
+    /// The number of commands in the payload of a log entry.
+    pub(crate) fn count_in(entry: &[u8]) -> usize {
+        match entry {
+            [SEVERAL, high, low, ..] => u16::from_be_bytes([*high, *low]).into(),
+            _ => 1,
+        }
+    }
+
+    /// An upper bound of the encoded length. Each append counts at least one byte, which bounds their number in an entry.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let writes = self.writes.iter().map(|write| 10 + write.key.len() + length(&write.value));
+        let appends =
+            self.appends.iter().map(|append| 9 + append.prefix.len() + append.value.len());
+        let images = length(&self.images.old) + length(&self.images.new);
+        88 + self.origin_region.len()
+            + self.outcome.len()
+            + images
+            + writes.chain(appends).sum::<usize>()
+    }
+
+    fn write(&self, out: &mut BytesMut) {
         // Version 1 has no appends. Nodes of that version still understand a command that needs none.
         out.put_u8(if self.appends.is_empty() { 1 } else { 2 });
         out.put_u128(self.request_id.0);
@@ -44,36 +78,56 @@ impl LogCommand {
             Cause::Ttl => 1,
             Cause::Replication => 2,
         });
-        put_bytes(&mut out, self.origin_region.as_bytes());
-        put_bytes(&mut out, &self.outcome);
-        put_option(&mut out, self.images.old.as_ref());
-        put_option(&mut out, self.images.new.as_ref());
+        put_bytes(out, self.origin_region.as_bytes());
+        put_bytes(out, &self.outcome);
+        put_option(out, self.images.old.as_ref());
+        put_option(out, self.images.new.as_ref());
         out.put_u32(u32::try_from(self.writes.len()).unwrap_or(u32::MAX));
         for write in &self.writes {
             out.put_u8(write.keyspace.code());
-            put_bytes(&mut out, &write.key);
-            put_option(&mut out, write.value.as_ref());
+            put_bytes(out, &write.key);
+            put_option(out, write.value.as_ref());
         }
         if !self.appends.is_empty() {
             out.put_u32(u32::try_from(self.appends.len()).unwrap_or(u32::MAX));
             for append in &self.appends {
                 out.put_u8(append.keyspace.code());
-                put_bytes(&mut out, &append.prefix);
-                put_bytes(&mut out, &append.value);
+                put_bytes(out, &append.prefix);
+                put_bytes(out, &append.value);
             }
         }
-        out.freeze()
     }
 
+    /// Reads the commands of a log entry, in their order.
+    ///
     /// # Errors
-    /// [`CommandError`] for bytes that [`LogCommand::encode`] of this or an older version did not write.
-    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
+    /// [`CommandError`] for bytes that this or an older version did not write.
+    pub fn decode_entry(bytes: &Bytes) -> Result<Vec<Self>, CommandError> {
         let mut reader = Reader { rest: bytes.clone() };
+        let count = Self::count_in(bytes);
+        if bytes.first() == Some(&SEVERAL) {
+            reader.array::<3>()?;
+            if count < 2 {
+                return Err(CommandError::Value);
+            }
+        }
+        // A command has more than 64 bytes, so a wrong count reserves no more than the entry could hold.
+        let mut commands = Vec::with_capacity(count.min(bytes.len() / 64));
+        for _ in 0..count {
+            commands.push(Self::read(&mut reader)?);
+        }
+        if commands.iter().map(|command| command.appends.len()).sum::<usize>() > APPENDS_MAX {
+            return Err(CommandError::Value);
+        }
+        if reader.rest.is_empty() { Ok(commands) } else { Err(CommandError::Length) }
+    }
+
+    fn read(reader: &mut Reader) -> Result<Self, CommandError> {
         let version = reader.u8()?;
-        if version == 0 || version > FORMAT_VERSION {
+        if version == 0 || version >= SEVERAL {
             return Err(CommandError::Version(version));
         }
-        let command = Self {
+        Ok(Self {
             request_id: RequestId(reader.u128()?),
             partition: PartitionId(reader.u64()?),
             epoch: reader.u64()?,
@@ -102,8 +156,7 @@ impl LogCommand {
             images: Images { old: reader.option()?, new: reader.option()? },
             writes: reader.writes()?,
             appends: if version >= 2 { reader.appends()? } else { Vec::new() },
-        };
-        if reader.rest.is_empty() { Ok(command) } else { Err(CommandError::Length) }
+        })
     }
 }
 

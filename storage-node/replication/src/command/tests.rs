@@ -63,24 +63,27 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_command_is_read_as_it_was_written(command in command()) {
-        prop_assert_eq!(LogCommand::decode(&command.encode()), Ok(command));
+    fn commands_are_read_as_they_were_written(commands in vec(command(), 1..4)) {
+        let entry = LogCommand::encode_entry(commands.iter());
+        prop_assert!(entry.len() <= 3 + commands.iter().map(LogCommand::size_bytes).sum::<usize>());
+        prop_assert_eq!(LogCommand::count_in(&entry), commands.len());
+        prop_assert_eq!(LogCommand::decode_entry(&entry), Ok(commands));
     }
 
     /// A version 2 command that is cut where a version 1 command would end is no whole command: the version byte differs.
     #[test]
-    fn a_shortened_command_is_refused(command in command(), cut in any::<prop::sample::Index>()) {
-        let whole = command.encode();
+    fn a_shortened_command_is_refused(commands in vec(command(), 1..3), cut in any::<prop::sample::Index>()) {
+        let whole = LogCommand::encode_entry(commands.iter());
         let cut = cut.index(whole.len());
-        prop_assert!(LogCommand::decode(&whole.slice(..cut)).is_err());
+        prop_assert!(LogCommand::decode_entry(&whole.slice(..cut)).is_err());
     }
 
     /// Invariant 8 for log entries.
     #[test]
     fn arbitrary_bytes_do_not_panic(mut noise in vec(any::<u8>(), 0..200)) {
-        drop(LogCommand::decode(&Bytes::from(noise.clone())));
+        drop(LogCommand::decode_entry(&Bytes::from(noise.clone())));
         noise.insert(0, FORMAT_VERSION);
-        drop(LogCommand::decode(&Bytes::from(noise)));
+        drop(LogCommand::decode_entry(&Bytes::from(noise)));
     }
 }
 
@@ -119,9 +122,14 @@ fn commands_are_those_of_every_release() {
     };
     hold("version 1", &without_appends);
     hold("version 2", &with_appends);
+    let both = LogCommand::encode_entry([without_appends, with_appends].iter());
+    stator_frozen::hold_bytes(4, "log command", "version 3", &both);
 }
 
 #[test]
 fn a_newer_version_is_refused_by_name() {
-    assert_eq!(LogCommand::decode(&Bytes::from_static(&[9, 0])), Err(CommandError::Version(9)));
+    assert_eq!(
+        LogCommand::decode_entry(&Bytes::from_static(&[9, 0])),
+        Err(CommandError::Version(9))
+    );
 }

@@ -1,15 +1,22 @@
 //! Writing to a group: a command goes into the log, and its outcome comes back.
+//!
+//! Callers queue their commands. One task for each busy group turns them into entries, as [`super::proposals`] decides.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::impls::ProgressResponder;
 use stator_types::EngineWrite;
-use tokio::time::Instant;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
 
+use super::proposals::{Next, Queued};
 use super::{GroupHandle, Inner};
 use crate::command::LogCommand;
 use crate::ids::NodeId;
@@ -19,6 +26,34 @@ use crate::{Applied, ProposeError};
 /// The pause before a proposal is tried again that a leader refused. A new leader's lease arrives within one round trip
 /// and one sync.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
+
+/// How long commands wait for an entry in flight. It may have no majority, and they must then be refused in time.
+const ROUND_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// How long a busy group waits for the commands that it expects. The timer rounds this up to its next millisecond.
+const LINGER: Duration = Duration::from_micros(500);
+
+/// A command, and the caller that waits for its outcome.
+pub(super) struct Proposal {
+    command: LogCommand,
+    size_bytes: usize,
+    started: Instant,
+    /// It ends the attempts to get the command into the log, and not the wait for its outcome.
+    deadline: Instant,
+    /// See [`GroupHandle::propose_holding`].
+    guard: Box<dyn Send>,
+    outcome: oneshot::Sender<Result<Applied, ProposeError>>,
+}
+
+impl Queued for Proposal {
+    fn term(&self) -> u64 {
+        self.command.evaluation_term
+    }
+
+    fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+}
 
 impl GroupHandle {
     /// Writes a command to the group's log, and waits until this node has applied it or until `deadline`.
@@ -54,58 +89,153 @@ impl GroupHandle {
             tracing::error!(group = %self.inner.group, "a command with a key that no command may write");
             return Err(ProposeError::NotExecuted);
         }
-        let inner = self.inner.clone();
-        let started = Instant::now();
-        let outcome = self.inner.owner.see_through("proposal", async move {
-            let outcome = inner.run_proposal(command, deadline).await;
-            drop(guard);
-            let elapsed = started.elapsed().as_secs_f64();
-            inner.metrics.proposal_seconds.observe(elapsed);
-            outcome
-        });
+        let (outcome, settled) = oneshot::channel();
+        let (size_bytes, started, guard) = (command.size_bytes(), Instant::now(), Box::new(guard));
+        self.inner.queue(Proposal { command, size_bytes, started, deadline, guard, outcome });
         // After the deadline the proposal goes on without the caller.
-        tokio::time::timeout_at(deadline, outcome).await.unwrap_or(Err(ProposeError::Unknown))
+        let settled = tokio::time::timeout_at(deadline, settled).await;
+        settled.ok().and_then(Result::ok).unwrap_or(Err(ProposeError::Unknown))
+    }
+}
+
+/// The task that serves a group's queue. If the node stops before it has ended, the waiting commands are dropped with it.
+struct Server(Option<Arc<Inner>>);
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if let Some(inner) = &self.0 {
+            let abandoned = std::mem::take(&mut *inner.proposals.lock());
+            drop(abandoned);
+        }
+    }
+}
+
+impl Server {
+    async fn run(mut self) {
+        if let Some(inner) = &self.0 {
+            inner.serve().await;
+        }
+        self.0 = None;
     }
 }
 
 /// How one attempt to propose ended.
 enum Attempt {
-    Settled(Result<Applied, ProposeError>),
-    /// A leader that may accept the command soon has refused it before it reached the log.
+    /// The index of the entry, and what became of each command.
+    Settled(Result<(u64, Vec<Reply>), ProposeError>),
+    /// A leader that may accept the entry soon has refused it before it reached the log.
     Refused,
 }
 
 impl Inner {
-    /// Runs a proposal to its end. `deadline` ends the attempts to get it into the log, and not the wait for its outcome.
-    async fn run_proposal(
-        &self,
-        command: LogCommand,
-        deadline: Instant,
-    ) -> Result<Applied, ProposeError> {
-        let term = command.evaluation_term;
-        let bytes = command.encode();
+    fn queue(self: &Arc<Self>, proposal: Proposal) {
+        let (mut proposals, may_share) = (self.proposals.lock(), self.levels.shares_entries());
+        let before = proposals.next(may_share);
+        proposals.push(proposal);
+        let has_news = proposals.next(may_share) != before;
+        let is_served = std::mem::replace(&mut proposals.is_served, true);
+        drop(proposals);
+        if !is_served {
+            self.owner.spawn("proposals", Server(Some(Arc::clone(self))).run());
+        } else if has_news {
+            self.proposed.notify_one();
+        }
+    }
+
+    /// Logs the queued commands, until none waits and none is in flight.
+    async fn serve(&self) {
+        let mut in_flight = FuturesUnordered::new();
+        // Since when commands have waited, or since when a busy group has had none.
+        let (mut since, mut is_overdue) = (Instant::now(), false);
         loop {
-            let began = Instant::now();
-            if self.log.has_failed() {
-                return Err(ProposeError::StorageFailed);
-            }
-            if self.progress.has_ended() {
-                return Err(ProposeError::NotLeader { hint: None });
-            }
-            match self.attempt(term, bytes.clone()).await {
-                Attempt::Settled(outcome) => {
-                    self.links.note_batch(bytes.len(), began.elapsed(), outcome.is_ok());
-                    return outcome;
+            let patience = {
+                let (mut proposals, may_share) =
+                    (self.proposals.lock(), self.levels.shares_entries());
+                if is_overdue && proposals.next(may_share) == Next::Nothing {
+                    proposals.rested();
                 }
-                Attempt::Refused if Instant::now() + RETRY_PAUSE < deadline => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                while proposals.next(may_share) == Next::Send
+                    || std::mem::take(&mut is_overdue) && proposals.next(may_share) != Next::Nothing
+                {
+                    in_flight.push(self.run_entry(proposals.take(may_share)));
+                    (since, is_overdue) = (Instant::now(), false);
                 }
-                Attempt::Refused => return Err(ProposeError::NotExecuted),
+                match proposals.next(may_share) {
+                    Next::Linger => Some(LINGER),
+                    Next::AwaitRound => Some(ROUND_WAIT_MAX),
+                    _ if !in_flight.is_empty() => None,
+                    _ if proposals.is_busy() => Some(LINGER),
+                    _ => {
+                        proposals.is_served = false;
+                        return;
+                    }
+                }
+            };
+            tokio::select! {
+                biased;
+                Some(()) = in_flight.next() => since = Instant::now(),
+                () = self.proposed.notified() => {}
+                () = sleep_until(since + patience.unwrap_or_default()), if patience.is_some() => is_overdue = true,
+            }
+            if self.proposals.lock().is_busy() {
+                // The callers that have arrived in this turn of the runtime queue their commands first.
+                tokio::task::yield_now().await;
             }
         }
     }
 
+    /// Runs the proposals of one entry to their end.
+    async fn run_entry(&self, mut entry: Vec<Proposal>) {
+        let count = entry.len();
+        let mut outcome = loop {
+            let began = Instant::now();
+            let Some(term) = entry.first().map(Proposal::term) else {
+                break Err(ProposeError::NotExecuted);
+            };
+            let bytes = LogCommand::encode_entry(entry.iter().map(|proposal| &proposal.command));
+            let size_bytes = bytes.len();
+            if let Attempt::Settled(outcome) = self.attempt(term, bytes).await {
+                self.links.note_batch(size_bytes, began.elapsed(), outcome.is_ok());
+                break outcome.map(|(log_index, replies)| (log_index, replies.into_iter()));
+            }
+            let again = Instant::now() + RETRY_PAUSE;
+            for late in entry.extract_if(.., |proposal| again >= proposal.deadline) {
+                self.settle(late, Err(ProposeError::NotExecuted), began);
+            }
+            sleep_until(again).await;
+        };
+        self.proposals.lock().settled(count);
+        let now = Instant::now();
+        for proposal in entry {
+            let own = match &mut outcome {
+                Ok((log_index, replies)) => match replies.next() {
+                    Some(Reply::Applied) => Ok(Applied { log_index: *log_index, repeated: None }),
+                    Some(Reply::Repeated(first)) => {
+                        Ok(Applied { log_index: *log_index, repeated: Some(first) })
+                    }
+                    Some(Reply::NotExecuted) => Err(ProposeError::NotExecuted),
+                    None => Err(ProposeError::Unknown),
+                },
+                Err(error) => Err(error.clone()),
+            };
+            self.settle(proposal, own, now);
+        }
+    }
+
+    fn settle(&self, proposal: Proposal, outcome: Result<Applied, ProposeError>, now: Instant) {
+        drop(proposal.guard);
+        self.metrics.proposal_seconds.observe((now - proposal.started).as_secs_f64());
+        // The caller may have given up.
+        drop(proposal.outcome.send(outcome));
+    }
+
     async fn attempt(&self, term: u64, command: Bytes) -> Attempt {
+        if self.log.has_failed() {
+            return Attempt::Settled(Err(ProposeError::StorageFailed));
+        }
+        if self.progress.has_ended() {
+            return Attempt::Settled(Err(ProposeError::NotLeader { hint: None }));
+        }
         // Refuse early, so the caller knows that the command was not executed. Once it is in the log, its outcome is unknown.
         if self.backing.is_lacking() {
             return Attempt::Refused;
@@ -131,14 +261,7 @@ impl Inner {
             return Attempt::Settled(Err(ProposeError::Unknown));
         };
         match written {
-            Ok(response) => {
-                let log_index = response.log_id.index;
-                Attempt::Settled(match response.data {
-                    Reply::Applied => Ok(Applied { log_index, repeated: None }),
-                    Reply::Repeated(outcome) => Ok(Applied { log_index, repeated: Some(outcome) }),
-                    Reply::NotExecuted => Err(ProposeError::NotExecuted),
-                })
-            }
+            Ok(response) => Attempt::Settled(Ok((response.log_id.index, response.data))),
             Err(ClientWriteError::ForwardToLeader(forward)) => self.forwarded(term, &forward),
             // Another leader's entries took the place, or this node received a snapshot instead.
             Err(ClientWriteError::LogEntryDiscarded(_)) => {

@@ -96,6 +96,14 @@ impl GroupHandle {
         self.inner.log.sync().await
     }
 
+    /// Records in the log how far this replica has applied it.
+    pub(crate) async fn note_committed(&self) {
+        if let Some(applied) = self.inner.progress.position() {
+            // A failed log stops the node by itself.
+            drop(self.inner.log.note_committed(applied).await);
+        }
+    }
+
     /// Asks Raft to purge the log up to `upto`, which the engine has persisted. Raft takes a while, and the caller may have
     /// to ask again. When `is_forced`, members that lack some of these entries get a snapshot.
     pub(crate) async fn purge_log(&self, upto: u64, persisted: Option<u64>, is_forced: bool) {

@@ -41,9 +41,9 @@ fn loss(me: NodeId, log: &GroupLog, state: &AppliedState) -> Option<String> {
     let applied = state.applied.map(|applied| applied.log_index);
     if let Some(purged) = log.purged().filter(|purged| Some(purged.log_index) > applied) {
         return Some(format!(
-            "the directory engine has lost what it had persisted: it has applied {} entries, and the log begins after entry {}",
+            "the directory engine has lost what it had persisted: it needs the log from entry {} on, and the log begins at entry {}",
             applied.map_or(0, |index| index + 1),
-            purged.log_index
+            purged.log_index + 1
         ));
     }
     let applied = state.applied?;

@@ -247,16 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn records_of_level_2_are_read_as_they_were_written() {
+    fn records_of_later_levels_are_read_as_they_were_written() {
         let position = LogPosition { term: 3, log_index: 9 };
         let records = [
-            ("end", Record::End(GroupId(7), position)),
-            ("floor", Record::Floor(GroupId(7), position)),
+            (2, "end", Record::End(GroupId(7), position)),
+            (2, "floor", Record::Floor(GroupId(7), position)),
+            (4, "commit", Record::Commit(GroupId(7), position)),
         ];
-        for (name, record) in records {
+        for (level, name, record) in records {
             let mut bytes = BytesMut::new();
             record.encode(&mut bytes);
-            stator_frozen::hold_bytes(2, "log record", name, &bytes);
+            stator_frozen::hold_bytes(level, "log record", name, &bytes);
             assert_eq!(Record::decode(&bytes.freeze()), Some(record));
         }
     }

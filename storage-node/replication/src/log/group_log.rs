@@ -21,6 +21,8 @@ const CACHE_SIZE_BYTES: usize = 2 << 20;
 #[derive(Debug, Default)]
 pub(super) struct GroupLog {
     pub(super) vote: Option<Vote>,
+    /// The last entry that the log has recorded as committed. It may have been purged since.
+    pub(super) committed: Option<LogPosition>,
     purged: Option<LogPosition>,
     /// How far the logs of earlier replicas of the group on this node had been. Entries up to here may have been committed because
     /// this node had them.

@@ -21,6 +21,8 @@ pub(super) enum Record {
     End(GroupId, LogPosition),
     /// How far the logs of the group's ended replicas on this node had been.
     Floor(GroupId, LogPosition),
+    /// The entries up to here are committed, so a start applies them without a leader. Since format level 4.
+    Commit(GroupId, LogPosition),
 }
 
 /// Reads a record from its body, after a look at its checksum.
@@ -69,6 +71,11 @@ impl Record {
                 out.put_u32(group.0);
                 put_position(out, *floor);
             }
+            Self::Commit(group, position) => {
+                out.put_u8(8);
+                out.put_u32(group.0);
+                put_position(out, *position);
+            }
         }
     }
 
@@ -98,6 +105,7 @@ impl Record {
             4 => Self::Purge(group, get_position(&mut rest)?),
             6 => Self::End(group, get_position(&mut rest)?),
             7 => Self::Floor(group, get_position(&mut rest)?),
+            8 => Self::Commit(group, get_position(&mut rest)?),
             _ => return None,
         };
         rest.is_empty().then_some(record)
@@ -121,6 +129,7 @@ struct Mark {
     vote: Option<Vote>,
     purged: Option<LogPosition>,
     floor: Option<LogPosition>,
+    committed: Option<LogPosition>,
 }
 
 impl Marks {
@@ -135,9 +144,12 @@ impl Marks {
             }
             Record::End(group, floor) => {
                 let mark = self.0.entry(*group).or_default();
-                (mark.purged, mark.floor) = (None, Some(*floor));
+                (mark.purged, mark.committed, mark.floor) = (None, None, Some(*floor));
             }
             Record::Floor(group, floor) => self.0.entry(*group).or_default().floor = Some(*floor),
+            Record::Commit(group, position) => {
+                self.0.entry(*group).or_default().committed = Some(*position)
+            }
             Record::Entry(..) | Record::Truncate(..) => {}
         }
     }
@@ -146,12 +158,17 @@ impl Marks {
         self.0.get(&group).and_then(|mark| mark.purged)
     }
 
+    pub(super) fn committed(&self, group: GroupId) -> Option<LogPosition> {
+        self.0.get(&group).and_then(|mark| mark.committed)
+    }
+
     pub(super) fn records(&self) -> Vec<Record> {
         let mut records = Vec::new();
-        for (group, Mark { vote, purged, floor }) in &self.0 {
+        for (group, Mark { vote, purged, floor, committed }) in &self.0 {
             records.extend(vote.map(|vote| Record::Vote(*group, vote)));
             records.extend(purged.map(|purged| Record::Purge(*group, purged)));
             records.extend(floor.map(|floor| Record::Floor(*group, floor)));
+            records.extend(committed.map(|committed| Record::Commit(*group, committed)));
         }
         records
     }

@@ -232,6 +232,7 @@ impl Replay {
             Record::Floor(group, floor) => {
                 self.groups.entry(group).or_default().floor = Some(floor);
             }
+            Record::Commit(..) => {}
         }
     }
 
@@ -284,7 +285,9 @@ impl Replay {
                 contents.last_index.insert(group, *log_index);
             }
             let GroupReplay { vote, purged, floor, entries } = replay;
-            groups.insert(group, GroupLog::recovered(vote, purged, floor, entries.into_values())?);
+            let mut log = GroupLog::recovered(vote, purged, floor, entries.into_values())?;
+            log.committed = self.marks.committed(group);
+            groups.insert(group, log);
         }
         Ok(Recovered {
             groups,

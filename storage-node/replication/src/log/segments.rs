@@ -2,19 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use stator_engine::Budget;
+use tokio::time::Instant;
 
 use super::format::{SEGMENT_HEADER_SIZE, SegmentHeader, segment_name};
 use super::record::Marks;
 use super::watermark::Watermark;
-use crate::directory::{LogDirectory, LogFile};
+use crate::directory::{LogDirectory, LogFile, Pause};
 use crate::ids::GroupId;
 
 /// Bytes of a new segment. Few enough to fill it with zeros in some tens of milliseconds, and enough to make one rarely: at
 /// 10,000 writes of 1 KB a second, once in 1.6 s.
 pub(crate) const SEGMENT_SIZE: u64 = 16 << 20;
+
+/// The longest pause while a segment is filled with zeros. The writer may have to wait for it.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Runs work beside the writer, on another thread.
 pub(super) type RunAside = Box<dyn Fn(Box<dyn FnOnce() + Send>) + Send>;
@@ -42,6 +49,9 @@ pub(super) struct Segments {
     /// The file of the segment after the current one. It is made ahead, because the writer would stand still while the file
     /// is filled with zeros. It has no header yet: so recovery knows that nothing was written to it.
     next: Option<mpsc::Receiver<io::Result<Arc<dyn LogFile>>>>,
+    /// Set once the next segment will be needed soon. Until then it is filled with zeros at the pace of the budget.
+    is_next_urgent: Arc<AtomicBool>,
+    budget: Budget,
     run_aside: RunAside,
     pub(super) salt: u64,
     segment_size: u64,
@@ -61,7 +71,7 @@ impl Segments {
         directory: Arc<dyn LogDirectory>,
         open: OpenSegments,
         contents: Contents,
-        run_aside: RunAside,
+        (run_aside, budget): (RunAside, Budget),
         salt: u64,
         segment_size: u64,
     ) -> io::Result<Self> {
@@ -74,6 +84,8 @@ impl Segments {
             contents,
             current: None,
             next: None,
+            is_next_urgent: Arc::default(),
+            budget,
             run_aside,
             salt,
             segment_size,
@@ -90,13 +102,18 @@ impl Segments {
         current.file.write_at(current.offset, batch)?;
         let offset = current.offset;
         current.offset += batch.len() as u64;
+        if current.offset > current.capacity / 2 {
+            self.is_next_urgent.store(true, Ordering::Relaxed);
+        }
         Ok((current.segment, offset))
     }
 
     /// Makes the batch that was written last durable, and raises the watermark to its number.
     pub(super) fn sync(&mut self, batch: u64) -> io::Result<()> {
         let current = self.current.as_ref().ok_or_else(no_segment)?;
+        let began = Instant::now();
         current.file.sync()?;
+        self.budget.note_sync(began.elapsed());
         let is_first_of_segment = self.watermark.last_segment != current.segment;
         (self.watermark.last_segment, self.watermark.last_batch) = (current.segment, batch);
         self.watermark.write(&*self.watermark_file)?;
@@ -138,15 +155,26 @@ impl Segments {
     fn make_next(&mut self, segment: u64) {
         let (result, made) = mpsc::channel();
         let (directory, capacity) = (self.directory.clone(), self.segment_size);
+        self.is_next_urgent = Arc::default();
+        let (is_urgent, budget) = (Arc::clone(&self.is_next_urgent), self.budget.clone());
+        let pause = move |bytes| {
+            let pause = budget.spend(Duration::ZERO, bytes).min(PAUSE_MAX);
+            let pauses = !pause.is_zero() && !is_urgent.load(Ordering::Relaxed);
+            if pauses {
+                std::thread::sleep(pause);
+            }
+            pauses
+        };
         (self.run_aside)(Box::new(move || {
             // Without a receiver the log has been closed.
-            drop(result.send(make(&*directory, segment, capacity)));
+            drop(result.send(make(&*directory, segment, capacity, &pause)));
         }));
         self.next = Some(made);
     }
 
     /// The file of `segment`, with at least `capacity` bytes: the file that was made ahead, or else a new one.
     fn take_next(&mut self, segment: u64, capacity: u64) -> io::Result<Arc<dyn LogFile>> {
+        self.is_next_urgent.store(true, Ordering::Relaxed);
         if let Some(made) = self.next.take() {
             match made.recv() {
                 Ok(Ok(file)) if capacity <= self.segment_size => return Ok(file),
@@ -157,7 +185,7 @@ impl Segments {
                 },
             }
         }
-        make(&*self.directory, segment, capacity)
+        make(&*self.directory, segment, capacity, &|_| false)
     }
 
     /// Notes that `segment` has durable entries of `group` up to `log_index`.
@@ -218,6 +246,12 @@ impl Segments {
     }
 }
 
+impl Drop for Segments {
+    fn drop(&mut self) {
+        self.is_next_urgent.store(true, Ordering::Relaxed);
+    }
+}
+
 /// Bytes of all segments on disk, without the one that the writer makes ahead.
 pub(super) fn size_bytes(contents: &Contents) -> u64 {
     let contents = contents.lock();
@@ -225,8 +259,13 @@ pub(super) fn size_bytes(contents: &Contents) -> u64 {
 }
 
 /// Makes the file of a segment, full of zeros. Its name is durable then.
-fn make(directory: &dyn LogDirectory, segment: u64, capacity: u64) -> io::Result<Arc<dyn LogFile>> {
-    let file = directory.create(&segment_name(segment), capacity)?;
+fn make(
+    directory: &dyn LogDirectory,
+    segment: u64,
+    capacity: u64,
+    pause: Pause<'_>,
+) -> io::Result<Arc<dyn LogFile>> {
+    let file = directory.create_in_steps(&segment_name(segment), capacity, pause)?;
     file.sync()?;
     directory.sync()?;
     Ok(file)

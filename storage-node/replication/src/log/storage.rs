@@ -75,6 +75,24 @@ impl GroupLogStorage {
         self.submit_and_wait(Work::End(floor), change).await
     }
 
+    /// Records that the entries up to `applied` are committed, unless the log says so already or lacks that entry.
+    ///
+    /// # Errors
+    /// A log that has failed.
+    pub(crate) async fn note_committed(&self, applied: LogPosition) -> io::Result<()> {
+        let permit = self.writer.reserve().await?;
+        let mut log = self.log.lock();
+        if log.committed < Some(applied) && log.term_at(applied.log_index) == Some(applied.term) {
+            log.committed = Some(applied);
+            permit.send(Request {
+                group: self.group,
+                work: Work::Commit(applied),
+                completion: Box::new(|_| ()),
+            });
+        }
+        Ok(())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.log.lock().last().is_none()
     }
@@ -213,6 +231,13 @@ impl RaftLogStorage<Types> for GroupLogStorage {
 
     async fn get_log_reader(&mut self) -> Self {
         self.clone()
+    }
+
+    /// Raft applies the log up to here before it starts. That brings an engine without a journal back to where it was.
+    async fn read_committed(&mut self) -> io::Result<Option<RaftLogId>> {
+        let log = self.log.lock();
+        let is_here = |last: &LogPosition| log.term_at(last.log_index) == Some(last.term);
+        Ok(log.committed.filter(is_here).map(to_log_id))
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {

@@ -1,11 +1,10 @@
-//! The one writer of a node's log. It takes all requests that wait, writes them as one batch, syncs once, then answers them.
+//! The one writer of a node's log. It writes a batch of requests, and syncs once.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use stator_kit::task::blocking;
 use tokio::sync::mpsc;
 
 use super::GroupLogs;
@@ -20,21 +19,6 @@ use crate::metrics::LogMetrics;
 /// Requests that may wait for the writer. Each holds at most what Raft appends at once, so Raft's own limits bound the
 /// queue. A full queue makes Raft wait, and that slows proposals down.
 const QUEUE_LENGTH: usize = 1024;
-
-/// Bytes after which no more requests join a batch. Enough for throughput, and few enough that a sync takes some tens of
-/// milliseconds on a slow disk.
-const BATCH_SIZE_BYTES: usize = 4 << 20;
-
-/// A batch with fewer entries than the last ones waits for more before the sync: so many times, and so long each time.
-///
-/// On a fast disk a sync ends before the next of many concurrent writes arrives, so that each write would pay for a sync of
-/// its own. The wait takes half a millisecond at most, which is what a sync takes on a slower disk.
-const LINGER_ROUNDS: u32 = 2;
-const LINGER_ROUND: Duration = Duration::from_micros(200);
-
-/// The most entries that a batch waits for. A sync for twelve writes is cheap, and waiting for more costs more than it
-/// saves. On a disk where a sync takes longer than the wait, more entries come by themselves.
-const LINGER_BATCH_MAX: usize = 12;
 
 /// Called with the result of a request.
 pub(super) type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -51,6 +35,7 @@ pub(super) enum Work {
     Vote(Vote),
     Truncate(Option<u64>),
     Purge(LogPosition),
+    Commit(LogPosition),
     /// Writes entries of the segment `upto` and the segments before it once more. They are all that the group still needs of
     /// these segments.
     Carry {
@@ -91,7 +76,6 @@ impl LogHandle {
 }
 
 pub(super) struct Writer {
-    requests: mpsc::Receiver<Request>,
     failed: Arc<AtomicBool>,
     written_bytes: Arc<AtomicU64>,
     sync_times: Arc<SyncTimes>,
@@ -102,14 +86,11 @@ pub(super) struct Writer {
     encoder: BatchEncoder,
     groups: GroupLogs,
     metrics: LogMetrics,
-    /// Entries that a batch waits for. The number grows only when requests have waited behind a sync, which shows that
-    /// several callers write at once. When waiting was in vain, it falls to what came. So a lone caller never waits.
-    expected: usize,
 }
 
 /// What a batch changes once it is synced.
 #[derive(Default)]
-struct Unsynced {
+pub(super) struct Unsynced {
     entries: Vec<(GroupId, LogPosition, Location)>,
     truncated: Vec<(GroupId, Option<u64>)>,
     /// The segment up to which a group needs nothing any more.
@@ -126,7 +107,7 @@ impl Writer {
         next_batch: u64,
         groups: GroupLogs,
         metrics: LogMetrics,
-    ) -> (Self, LogHandle) {
+    ) -> (Self, LogHandle, mpsc::Receiver<Request>) {
         let (sender, requests) = mpsc::channel(QUEUE_LENGTH);
         let failed = Arc::new(AtomicBool::new(false));
         let written_bytes = Arc::new(AtomicU64::new(0));
@@ -139,7 +120,6 @@ impl Writer {
         let encoder = BatchEncoder::default();
         (
             Self {
-                requests,
                 failed,
                 written_bytes,
                 sync_times: handle.sync_times.clone(),
@@ -150,9 +130,9 @@ impl Writer {
                 encoder,
                 groups,
                 metrics,
-                expected: 1,
             },
             handle,
+            requests,
         )
     }
 
@@ -162,64 +142,15 @@ impl Writer {
         self.drop_purged()
     }
 
-    /// Serves requests on a thread of its own until it is closed or all handles are gone.
-    pub(super) fn run_blocking(mut self) {
-        while let Some(first) = blocking::recv(&mut self.requests) {
-            let mut batch = vec![first];
-            self.take_waiting(&mut batch);
-            for _ in 0..LINGER_ROUNDS {
-                if entries(&batch) >= self.expected || closes(&batch) {
-                    break;
-                }
-                std::thread::sleep(LINGER_ROUND);
-                self.take_waiting(&mut batch);
-            }
-            let came = entries(&batch);
-            let closes = closes(&batch);
-            self.sync_times.begin();
-            let written = self.write(&batch);
-            self.sync_and_complete(batch, written);
-            self.sync_times.end();
-            if closes {
-                return;
-            }
-            let waiting = self.requests.len();
-            self.expected = if waiting > 0 {
-                (came + waiting).min(LINGER_BATCH_MAX)
-            } else {
-                self.expected.min(came)
-            };
-        }
+    /// Writes a batch, for [`Writer::finish`].
+    pub(super) fn begin(&mut self, batch: &[Request]) -> io::Result<Unsynced> {
+        self.sync_times.begin();
+        self.write(batch)
     }
 
-    /// Serves requests as a task, with a pause in place of the disk's sync time. For the simulation, whose clock a thread
-    /// would not follow.
-    pub(super) async fn run_simulated(mut self, sync_time: Duration) {
-        while let Some(first) = self.requests.recv().await {
-            let mut batch = vec![first];
-            self.take_waiting(&mut batch);
-            let closes = closes(&batch);
-            self.sync_times.begin();
-            let written = self.write(&batch);
-            tokio::time::sleep(sync_time + self.sync_times.simulated_delay()).await;
-            self.sync_and_complete(batch, written);
-            self.sync_times.end();
-            if closes {
-                return;
-            }
-        }
-    }
-
-    /// Adds waiting requests to a batch, up to its size.
-    fn take_waiting(&mut self, batch: &mut Vec<Request>) {
-        let mut size: usize = batch.iter().map(Request::size_bytes).sum();
-        while size < BATCH_SIZE_BYTES {
-            let Ok(next) = self.requests.try_recv() else {
-                break;
-            };
-            size += next.size_bytes();
-            batch.push(next);
-        }
+    /// How much longer than usual a simulated sync takes.
+    pub(super) fn simulated_delay(&self) -> Duration {
+        self.sync_times.simulated_delay()
     }
 
     fn write(&mut self, batch: &[Request]) -> io::Result<Unsynced> {
@@ -250,6 +181,7 @@ impl Writer {
                     self.mark(&Record::Purge(group, *position));
                     unsynced.purged = true;
                 }
+                Work::Commit(position) => self.mark(&Record::Commit(group, *position)),
                 Work::End(floor) => {
                     self.mark(&Record::End(group, *floor));
                     unsynced.ended.push(group);
@@ -302,10 +234,15 @@ impl Writer {
         self.segments.sync(self.next_batch - 1)
     }
 
-    fn sync_and_complete(&mut self, batch: Vec<Request>, written: io::Result<Unsynced>) {
+    /// Syncs the batch that [`Writer::begin`] has written. Returns the answer to all its requests.
+    pub(super) fn finish(
+        &mut self,
+        batch: &[Request],
+        written: io::Result<Unsynced>,
+    ) -> io::Result<()> {
         let result = written.and_then(|written| {
             self.sync()?;
-            if closes(&batch) {
+            if closes(batch) {
                 self.segments.sync_watermark()?;
             }
             self.metrics.appends.inc_by(written.entries.len() as u64);
@@ -337,16 +274,8 @@ impl Writer {
         {
             tracing::error!(%error, "the log failed to write, this node refuses writes until restarted");
         }
-        // The newest request first. Its answer covers the earlier appends of its group, so that Raft commits and applies all
-        // of them at once.
-        for request in batch.into_iter().rev() {
-            (request.completion)(
-                result
-                    .as_ref()
-                    .copied()
-                    .map_err(|error| io::Error::new(error.kind(), error.to_string())),
-            );
-        }
+        self.sync_times.end();
+        result
     }
 
     fn drop_purged(&mut self) -> io::Result<()> {
@@ -361,32 +290,23 @@ impl Writer {
     }
 }
 
-/// The number of entries in a batch, where each other piece of work counts as one.
-fn entries(batch: &[Request]) -> usize {
-    let of_request = |request: &Request| match &request.work {
-        Work::Append(entries) => entries.len(),
-        Work::Vote(_)
-        | Work::Truncate(_)
-        | Work::Purge(_)
-        | Work::Carry { .. }
-        | Work::End(_)
-        | Work::Close => 1,
-    };
-    batch.iter().map(of_request).sum()
-}
-
 /// Whether a batch closes the log. The requests behind it are dropped with the queue, which refuses them.
-fn closes(batch: &[Request]) -> bool {
+pub(super) fn closes(batch: &[Request]) -> bool {
     batch.iter().any(|request| matches!(request.work, Work::Close))
 }
 
 impl Request {
-    fn size_bytes(&self) -> usize {
+    pub(super) fn size_bytes(&self) -> usize {
         match &self.work {
             Work::Append(entries) | Work::Carry { entries, .. } => {
                 entries.iter().map(|entry| entry.payload.size_bytes()).sum()
             }
-            Work::Vote(_) | Work::Truncate(_) | Work::Purge(_) | Work::End(_) | Work::Close => 64,
+            Work::Vote(_)
+            | Work::Truncate(_)
+            | Work::Purge(_)
+            | Work::Commit(_)
+            | Work::End(_)
+            | Work::Close => 64,
         }
     }
 }

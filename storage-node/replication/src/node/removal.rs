@@ -43,7 +43,8 @@ pub(crate) fn remove(
             // Behind the last row, so that the next scan passes over no deleted one.
             lower = Bound::Excluded(last.key.to_vec());
             engine.write(batch)?;
-            pause(started.elapsed() * PAUSE_PER_BATCH);
+            let took = started.elapsed();
+            pause(engine.budget().spend(took, 0).max(took * PAUSE_PER_BATCH));
         }
     }
     Ok(true)
@@ -59,7 +60,7 @@ fn pause(length: Duration) {
 #[cfg(test)]
 mod tests {
     use stator_engine::testing::CountingEngine;
-    use stator_engine::{FjallEngine, FjallOptions};
+    use stator_engine::{EngineOptions, FjallEngine};
 
     use super::*;
 
@@ -95,7 +96,7 @@ mod tests {
     #[test]
     fn a_large_range_goes_from_the_engine_on_disk_and_stays_away() {
         let directory = tempfile::tempdir().unwrap();
-        let open = || FjallEngine::open(directory.path(), &FjallOptions::default()).unwrap();
+        let open = || FjallEngine::open(directory.path(), &EngineOptions::default()).unwrap();
         let engine = open();
         let rows = (BATCHES_ONE_BY_ONE + 3) * BATCH_ROWS;
         for first in (0..rows).step_by(10_000) {

@@ -238,7 +238,7 @@ fn raft_entries(entries: Vec<WireEntry>) -> Option<Vec<RaftEntry>> {
             let sets = members.get_joint_config();
             !sets.is_empty() && sets.iter().all(|voters| !voters.is_empty())
         }
-        EntryPayload::Normal(command) => LogCommand::decode(&command.0).is_ok(),
+        EntryPayload::Normal(command) => LogCommand::decode_entry(&command.0).is_ok(),
         EntryPayload::Blank => true,
     };
     let convert = |entry| to_entry(LogEntry::try_from(entry).ok()?).ok().filter(is_usable);

@@ -175,6 +175,7 @@ impl Starter {
             outbox: outbox.clone(),
             lease: lease.clone(),
             metrics: resources.metrics.clone(),
+            budget: resources.engine.budget().clone(),
             execution: resources.execution,
             owner: resources.owner.clone(),
         };

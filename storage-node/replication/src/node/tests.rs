@@ -233,6 +233,59 @@ async fn the_clock_ascends_through_a_restart_and_all_is_there() {
     assert!(group.leadership().unwrap().term > term);
 }
 
+/// Without the record of the commit, the node would start with an old catalog, and learn the rest only from a majority.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_engine_without_a_journal_is_brought_back_by_the_start_itself() {
+    let (directory, engine) =
+        (tempfile::tempdir().unwrap(), Arc::new(MemoryEngine::crashable().without_journal()));
+    let (owner, metrics) = (TaskOwner::new("first"), ReplicationMetrics::default());
+    let replication =
+        start_replication(directory.path(), engine.clone(), metrics.clone(), &owner).await;
+    let group = replication.group(GROUP).unwrap();
+    let term = group.leadership().unwrap().term;
+    group.propose(command(&group, 1, term), soon()).await.unwrap();
+    group.note_committed().await;
+    group.propose(command(&group, 2, term), soon()).await.unwrap();
+    drop(group);
+    owner.shutdown(Duration::from_secs(5)).await;
+    drop(replication);
+    engine.crash(0);
+    let has = |number: u128| engine.get(Keyspace::Items, &number.to_be_bytes()).unwrap().is_some();
+    assert!(!has(1));
+    let owner = TaskOwner::new("second");
+    let _replication =
+        Replication::start(options(directory.path(), engine.clone(), metrics, &owner))
+            .await
+            .unwrap();
+    assert!(has(1));
+}
+
+#[tokio::test]
+async fn commands_that_wait_together_share_entries_only_at_level_4() {
+    let (directory, engine) = (tempfile::tempdir().unwrap(), Arc::new(MemoryEngine::new()));
+    let (owner, metrics) = (TaskOwner::new("test"), ReplicationMetrics::default());
+    let replication =
+        start_replication(directory.path(), engine.clone(), metrics.clone(), &owner).await;
+    let group = replication.group(GROUP).unwrap();
+    let term = group.leadership().unwrap().term;
+    let together = async |numbers: &[u128]| {
+        let proposals =
+            numbers.iter().map(|number| group.propose(command(&group, *number, term), soon()));
+        let applied = futures::future::try_join_all(proposals).await.unwrap();
+        let first = applied[0].log_index;
+        applied
+            .into_iter()
+            .map(|it| (it.log_index - first, it.repeated.is_some()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(together(&[1, 2]).await, [(0, false), (1, false)]);
+    replication.enable_level_4();
+    // Request 1 is in an earlier entry, and the second request 3 is in its own.
+    assert_eq!(together(&[3, 1, 4, 3]).await, [(0, false), (0, true), (0, false), (0, true)]);
+    assert!([3, 4].iter().all(|number| group.remembered(RequestId(*number)).is_some()));
+    assert_eq!(together(&[4, 5]).await, [(0, true), (0, false)]);
+}
+
 /// Segments of 256 KiB, of which a few stay.
 fn short_log() -> Timing {
     Timing {

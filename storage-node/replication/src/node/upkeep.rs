@@ -1,5 +1,8 @@
 //! The task that persists the engine and cuts the log.
 //!
+//! An engine without a journal flushes rarely. Instead of persisting it, the task records in the log how far each group has applied.
+//! A start replays up to there, so it knows as recent a catalog as with a journal, and without a majority.
+//!
 //! The log need not hold what the engine has persisted. Some of it stays for members that were away; [`super::cut`] counts
 //! it in bytes. A segment of the log has entries of many groups, and it goes when no group needs it any more:
 //! - Entries that the engine has persisted are purged, also in groups that nobody writes to.
@@ -107,12 +110,18 @@ impl Upkeep {
     /// the node stops.
     async fn persist_when_due(&mut self) -> bool {
         let (applied, log_bytes) = (self.applied(), self.keeper.written_bytes());
-        let is_due = self.is_awaited
-            || self.last.ago >= self.timing.persist_interval
+        let is_due = self.last.ago >= self.timing.persist_interval
             || entries_between(&self.last.applied, &applied) >= self.timing.persist_entries
             || log_bytes - self.last.log_bytes >= self.timing.persist_log_bytes;
         let checkpoint = self.checkpoint.clone();
-        if !is_due || applied == self.last.applied {
+        let is_awaited = self.is_awaited;
+        if self.last.written_back != applied && checkpoint.log_is_journal() {
+            self.last.written_back = applied.clone();
+            for group in self.groups.handles() {
+                group.note_committed().await;
+            }
+        }
+        if !is_awaited && (!is_due || applied == self.last.applied) {
             if self.last.written_back != applied {
                 self.last.written_back = applied;
                 let write_back = move || checkpoint.write_back();
@@ -120,7 +129,7 @@ impl Upkeep {
             }
             return true;
         }
-        let persist = move || checkpoint.begin();
+        let persist = move || checkpoint.advance(is_awaited);
         let persisted = self.execution.run_blocking(&self.owner, "persist engine", persist).await;
         if let Execution::Simulated { persist_time, .. } = self.execution {
             tokio::time::sleep(persist_time).await;

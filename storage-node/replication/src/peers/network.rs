@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt as _, Stream, StreamExt as _};
@@ -23,6 +24,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{
     EmptyNode, EntryPayload, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
 };
+use stator_engine::Budget;
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
@@ -54,6 +56,8 @@ use crate::state::progress::Progress;
 pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(3);
 /// How long a member may take to write one block of a snapshot, beyond the time on the link.
 const BLOCK_TIME: Duration = Duration::from_secs(5);
+/// The longest pause after a block. The group lacks a replica meanwhile, and the snapshot must outrun the log.
+const BLOCK_PAUSE_MAX: Duration = Duration::from_millis(10);
 /// How long a member may take to make a received snapshot durable before the sender asks again.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -77,6 +81,7 @@ pub(crate) struct Network {
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) metrics: ReplicationMetrics,
+    pub(crate) budget: Budget,
     pub(crate) execution: Execution,
     pub(crate) owner: TaskOwner,
 }
@@ -348,9 +353,14 @@ impl Peer {
         let snapshot_id = outgoing.number;
         loop {
             let (snapshot, mut next) = (snapshot.clone(), outgoing.cursor.clone());
-            let read = move || (snapshot.block(&mut next), next);
+            let budget = self.network.budget.clone();
+            let read = move || {
+                let (began, block) = (Instant::now(), snapshot.block(&mut next));
+                let bytes = block.iter().flatten().map(Bytes::len).sum();
+                (block, next, budget.spend(began.elapsed(), bytes))
+            };
             let read = execution.run_blocking(owner, "read snapshot", read).await;
-            let Some((block, next)) = read else {
+            let Some((block, next, pause)) = read else {
                 let error = ReplicationClosed::new("the node is stopping");
                 return Err(StreamingError::Closed(error));
             };
@@ -377,6 +387,9 @@ impl Peer {
                 metrics.snapshots_sent.inc();
             }
             outbox.note(to, &outgoing);
+            if !pause.is_zero() {
+                tokio::time::sleep(pause.min(BLOCK_PAUSE_MAX)).await;
+            }
         }
         let ask = Ask::SnapshotEnd { vote: wire_vote(vote), snapshot_id, length: outgoing.offset };
         let answer = self.ask(ask, INSTALL_TIMEOUT).await?;

@@ -1,6 +1,6 @@
 //! Sends a leader's appends to one follower, and returns the acknowledgements in order (ADR 0048).
 //!
-//! While few entries are in flight, the next append leaves without waiting for them. Otherwise entries accumulate into a batch.
+//! While few commands are in flight, the next append leaves without waiting for them. Otherwise entries accumulate into a batch.
 //!
 //! Raft produces an append without entries, a commit notice, whenever the commit index moves and no entry waits. That costs a follower
 //! nearly as much as an append with entries. So a busy group holds it briefly, and the next append replaces it.
@@ -10,14 +10,16 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{Fuse, FuturesOrdered};
 use futures::{Stream, StreamExt as _, stream};
+use openraft::EntryPayload;
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use tokio::time::{Instant, sleep};
 
-use crate::raft::{RaftLogId, Types};
+use crate::command::LogCommand;
+use crate::raft::{RaftEntry, RaftLogId, Types};
 
-/// With this many entries in flight, the next append waits.
-const WINDOW_ENTRIES: usize = 2;
+/// With this many commands in flight, the next append waits.
+const WINDOW_COMMANDS: usize = 2;
 /// How long a busy group holds a commit notice.
 const HOLD: Duration = Duration::from_millis(1);
 
@@ -47,7 +49,7 @@ pub(super) fn send<'f>(
         follower,
         appends: appends.fuse(),
         in_flight: FuturesOrdered::new(),
-        entries_in_flight: 0,
+        commands_in_flight: 0,
         last_sent: 0,
         notice: None,
         load: Load::Light,
@@ -66,7 +68,7 @@ struct Pipeline<'f, F, S> {
     follower: &'f F,
     appends: Fuse<S>,
     in_flight: FuturesOrdered<BoxFuture<'f, Answered>>,
-    entries_in_flight: usize,
+    commands_in_flight: usize,
     /// The log index at which the last append ended.
     last_sent: u64,
     /// The held commit notice. It waits until nothing is in flight: a follower takes a notice beyond its log as proof that it has lost entries.
@@ -103,7 +105,7 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
                 self.send_next().await?;
                 continue;
             }
-            let may_send = self.entries_in_flight < WINDOW_ENTRIES
+            let may_send = self.commands_in_flight < WINDOW_COMMANDS
                 && self.notice.is_none()
                 && !self.appends.is_done()
                 && self.follower.is_pipelined();
@@ -163,9 +165,9 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
             return;
         }
         let follows_closely = self.noticed_at.take().is_some_and(|at| at.elapsed() <= HOLD);
-        self.load = if append.entries.len() > 1 {
+        self.load = if commands_in(&append) > 1 {
             Load::Batched
-        } else if follows_closely || self.entries_in_flight > 0 {
+        } else if follows_closely || self.commands_in_flight > 0 {
             Load::Sequential
         } else {
             Load::Light
@@ -176,7 +178,7 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
 
     fn start(&mut self, append: Append) {
         self.last_sent = end_of(&append).map_or(0, |end| end.index);
-        self.entries_in_flight += append.entries.len();
+        self.commands_in_flight += commands_in(&append);
         let call = self.call(append, !self.in_flight.is_empty());
         self.in_flight.push_back(call);
     }
@@ -199,7 +201,7 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
             self.in_flight.push_front(call);
             return None;
         }
-        self.entries_in_flight -= append.entries.len();
+        self.commands_in_flight -= commands_in(&append);
         self.is_cut_short = matches!(answer, Ok(AppendEntriesResponse::PartialSuccess(_)));
         // Raft would take this success for an answer to the notice, which it has produced later, and would confirm its leadership for
         // that later time. The success of the next message covers both.
@@ -211,6 +213,15 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
         }
         Some(answer.map(|answer| answer.into_stream_result(append.prev_log_id, end_of(&append))))
     }
+}
+
+/// An entry without a command counts as one.
+fn commands_in(append: &Append) -> usize {
+    let count = |entry: &RaftEntry| match &entry.payload {
+        EntryPayload::Normal(commands) => LogCommand::count_in(&commands.0),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 1,
+    };
+    append.entries.iter().map(count).sum()
 }
 
 fn end_of(append: &Append) -> Option<RaftLogId> {

@@ -10,6 +10,7 @@ use crate::entry::{LogEntry, LogPosition, Payload, Vote};
 use crate::ids::NodeId;
 
 const FORMAT_VERSION: u8 = 1;
+const HEADER_SIZE: usize = 5;
 
 #[derive(Copy, Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct WirePosition {
@@ -152,12 +153,13 @@ pub(crate) enum WireError {
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, WireError> {
-    let body = postcard::to_stdvec(message).map_err(|_| WireError::Damaged)?;
-    let mut out = BytesMut::with_capacity(5 + body.len());
-    out.put_u8(FORMAT_VERSION);
-    out.put_u32(crc32c::crc32c(&body));
-    out.put_slice(&body);
-    Ok(out.freeze())
+    let size = postcard::experimental::serialized_size(message).map_err(|_| WireError::Damaged)?;
+    let mut out = vec![0; HEADER_SIZE + size];
+    let (mut header, body) = out.split_at_mut(HEADER_SIZE);
+    postcard::to_slice(message, body).map_err(|_| WireError::Damaged)?;
+    header.put_u8(FORMAT_VERSION);
+    header.put_u32(crc32c::crc32c(body));
+    Ok(out.into())
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(mut bytes: Bytes) -> Result<T, WireError> {

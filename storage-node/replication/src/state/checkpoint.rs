@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use stator_engine::{Engine, EngineError, EngineSnapshot};
+use stator_engine::{Budget, Engine, EngineError, EngineSnapshot};
 
 use super::rows::AppliedState;
 use crate::ids::GroupId;
@@ -24,6 +24,7 @@ pub(crate) struct Checkpoint {
 type Persisted = Arc<Mutex<Option<AppliedState>>>;
 
 /// What a persist covers.
+#[derive(Default)]
 pub(crate) struct Covered(Vec<(Persisted, AppliedState)>);
 
 impl Checkpoint {
@@ -57,21 +58,49 @@ impl Checkpoint {
 
     /// Persists the engine and returns the state that this covers, for [`Covered::note`]. Blocks on disk.
     pub(crate) fn begin(&self) -> Result<Covered, EngineError> {
-        let groups = self.groups.lock().clone();
         // These states were written before the persist, so the persist covers them.
-        let mut covered = Vec::with_capacity(groups.len());
-        let view = self.engine.snapshot();
-        for (group, persisted) in groups {
-            if let Some(state) = AppliedState::read(&*view, group)? {
-                covered.push((persisted, state));
-            }
-        }
-        drop(view);
+        let covered = self.states_in(|| Some(self.engine.snapshot()))?.unwrap_or_default();
         self.engine.persist()?;
         self.metrics.engine_persists.inc();
         let journal = self.engine.journal_size_bytes();
         self.metrics.engine_journal_bytes.set(i64::try_from(journal).unwrap_or(i64::MAX));
-        Ok(Covered(covered))
+        Ok(covered)
+    }
+
+    /// Returns how far the engine is durable now, for [`Covered::note`]. Blocks on disk.
+    ///
+    /// An engine with a journal syncs it. One without flushes by itself, and is made to only if the log `is_awaiting` that.
+    pub(crate) fn advance(&self, is_awaiting: bool) -> Result<Covered, EngineError> {
+        match self.states_in(|| self.engine.flushed())? {
+            Some(flushed) if !is_awaiting || flushed.is_news() => {
+                self.metrics.engine_journal_bytes.set(0);
+                Ok(flushed)
+            }
+            _ => self.begin(),
+        }
+    }
+
+    /// Whether the Raft log is the engine's only journal.
+    pub(crate) fn log_is_journal(&self) -> bool {
+        self.engine.flushed().is_some()
+    }
+
+    pub(crate) fn budget(&self) -> Budget {
+        self.engine.budget().clone()
+    }
+
+    /// Reads the state of each group. The view is taken second, so that it is not older than any of the replicas.
+    fn states_in(
+        &self,
+        view: impl FnOnce() -> Option<Box<dyn EngineSnapshot>>,
+    ) -> Result<Option<Covered>, EngineError> {
+        let groups = self.groups.lock().clone();
+        let Some(view) = view() else { return Ok(None) };
+        let mut covered = Vec::with_capacity(groups.len());
+        for (group, persisted) in groups {
+            covered.extend(AppliedState::read(&*view, group)?.map(|state| (persisted, state)));
+        }
+        Ok(Some(Covered(covered)))
     }
 
     /// Notes a state of `group` that a crash cannot undo, such as a received snapshot that is marked.
@@ -102,6 +131,12 @@ impl Checkpoint {
 }
 
 impl Covered {
+    fn is_news(&self) -> bool {
+        self.0.iter().any(|(persisted, state)| {
+            persisted.lock().as_ref().and_then(|it| it.applied) < state.applied
+        })
+    }
+
     /// Notes what the persist has covered, once it has ended.
     pub(crate) fn note(self) {
         for (persisted, state) in self.0 {

@@ -1,6 +1,6 @@
 //! The requests that took effect in a group lately, so that a repeated request takes effect once.
 //!
-//! Their rows in the engine form a ring: the command at log index `i` has the place `i` modulo [`REMEMBERED_MAX`]. So
+//! Their rows in the engine form a ring: the entry at log index `i` has the place `i` modulo [`REMEMBERED_MAX`]. So
 //! nothing is ever deleted, and rows that are written one after another lie beside each other. Memory holds only the place of
 //! each request. Nearly every question is about a request that is not remembered, and such a question costs no read.
 //!
@@ -22,53 +22,79 @@ use crate::ids::{GroupId, RequestId};
 /// router that was suspended and woke up.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 
-/// The most log entries for which a request is remembered: some 10 MB of rows, or five seconds at 26,000 writes a second in
-/// one group.
+/// The most log entries for which a request is remembered: five seconds at 26,000 entries a second in one group. An entry with
+/// several commands needs only one place, so the ring covers no less time when entries are shared.
 const REMEMBERED_MAX: u32 = 131_072;
+
+/// Beyond [`REMEMBERED_MAX`] requests, memory holds only those of this time: three times the deadline of a request.
+const REMEMBERED_FOR_IF_MANY: Duration = Duration::from_secs(15);
 
 /// How far the times of entries may run against the order of the log: a transaction commits with an earlier time than the
 /// writes that its group has logged since.
 const OUT_OF_ORDER_MAX: Duration = Duration::from_secs(60);
 
-const FORMAT_VERSION: u8 = 2;
+/// The versions of a row with one request, and of one with several, which needs format level 4.
+const ONE: u8 = 2;
+const SEVERAL: u8 = 3;
 
-/// A request that took effect, as its row holds it.
+/// The requests of one entry that took effect, as its row holds them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Remembered {
     pub(crate) log_index: u64,
-    pub(crate) request: RequestId,
+    /// The latest timestamp of the requests.
     pub(crate) hlc: Hlc,
-    /// The answer, given again when the request is repeated.
-    pub(crate) outcome: Bytes,
+    /// Each with its answer, which is given again when the request is repeated.
+    pub(crate) requests: Vec<(RequestId, Bytes)>,
 }
 
 impl Remembered {
-    /// The key of the row of the command at `log_index`.
+    /// The key of the row of the entry at `log_index`.
     pub(crate) fn key(group: GroupId, log_index: u64) -> Bytes {
         remembered_key(group, place(log_index))
     }
 
+    pub(crate) fn outcome(&self, request: RequestId) -> Option<Bytes> {
+        self.requests.iter().find(|(id, _)| *id == request).map(|(_, outcome)| outcome.clone())
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(33 + self.outcome.len());
-        out.put_u8(FORMAT_VERSION);
+        let requests = self.requests.iter().map(|(_, outcome)| 20 + outcome.len()).sum::<usize>();
+        let mut out = BytesMut::with_capacity(17 + requests);
+        if let [(request, outcome)] = self.requests.as_slice() {
+            out.put_u8(ONE);
+            out.put_u64(self.log_index);
+            out.put_u128(request.0);
+            out.put_u64(self.hlc.0);
+            out.put_slice(outcome);
+            return out.freeze();
+        }
+        out.put_u8(SEVERAL);
         out.put_u64(self.log_index);
-        out.put_u128(self.request.0);
         out.put_u64(self.hlc.0);
-        out.put_slice(&self.outcome);
+        for (request, outcome) in &self.requests {
+            out.put_u128(request.0);
+            out.put_u32(u32::try_from(outcome.len()).unwrap_or(u32::MAX));
+            out.put_slice(outcome);
+        }
         out.freeze()
     }
 
     pub(crate) fn decode(value: &Bytes) -> Option<Self> {
         let mut rest = value.clone();
-        if rest.try_get_u8().ok()? != FORMAT_VERSION {
-            return None;
+        let (version, log_index) = (rest.try_get_u8().ok()?, rest.try_get_u64().ok()?);
+        if version == ONE {
+            let (request, hlc) =
+                (RequestId(rest.try_get_u128().ok()?), Hlc(rest.try_get_u64().ok()?));
+            return Some(Self { log_index, hlc, requests: vec![(request, rest)] });
         }
-        Some(Self {
-            log_index: rest.try_get_u64().ok()?,
-            request: RequestId(rest.try_get_u128().ok()?),
-            hlc: Hlc(rest.try_get_u64().ok()?),
-            outcome: rest,
-        })
+        let (hlc, mut requests) = (Hlc(rest.try_get_u64().ok()?), Vec::new());
+        while !rest.is_empty() {
+            let request = RequestId(rest.try_get_u128().ok()?);
+            let length =
+                usize::try_from(rest.try_get_u32().ok()?).ok().filter(|it| *it <= rest.len())?;
+            requests.push((request, rest.split_to(length)));
+        }
+        (version == SEVERAL).then_some(Self { log_index, hlc, requests })
     }
 }
 
@@ -100,22 +126,21 @@ impl RememberedRequests {
             group,
             newest + 1..REMEMBERED_MAX,
         ));
-        let kept_for = millis(REMEMBERED_FOR + OUT_OF_ORDER_MAX);
-        let mut found = Vec::new();
+        let mut requests = Self::default();
         for row in rows {
             let row = Remembered::decode(&row?).ok_or_else(|| corrupt("remembered", group))?;
             if row.log_index + u64::from(REMEMBERED_MAX) <= applied {
                 // The later entry with this place was no command.
                 continue;
             }
+            let kept_for = millis(kept_for(requests.order.len()) + OUT_OF_ORDER_MAX);
             if row.hlc.millis().saturating_add(kept_for) < now.millis() {
                 break;
             }
-            found.push((row.log_index, row.request, row.hlc));
-        }
-        let mut requests = Self::default();
-        for (log_index, request, hlc) in found.into_iter().rev() {
-            requests.add(log_index, request, hlc);
+            for (request, _) in row.requests.iter().rev() {
+                requests.places.entry(short(*request)).or_insert(row.log_index);
+                requests.order.push_front((row.log_index, short(*request), row.hlc));
+            }
         }
         requests.forget(applied, now);
         Ok(requests)
@@ -124,8 +149,8 @@ impl RememberedRequests {
     /// Forgets the requests that are too old for a command at `log_index`, in a group whose latest time is `now`. It begins
     /// with the oldest and stops at the first that stays.
     pub(crate) fn forget(&mut self, log_index: u64, now: Hlc) {
-        let kept_for = millis(REMEMBERED_FOR);
         while let Some((oldest, short, hlc)) = self.order.front().copied() {
+            let kept_for = millis(kept_for(self.order.len() - 1));
             let replaced = oldest + u64::from(REMEMBERED_MAX) <= log_index;
             if !replaced && hlc.millis().saturating_add(kept_for) >= now.millis() {
                 break;
@@ -137,10 +162,11 @@ impl RememberedRequests {
         }
     }
 
-    pub(crate) fn add(&mut self, log_index: u64, request: RequestId, hlc: Hlc) {
-        let short = short(request);
-        self.places.insert(short, log_index);
-        self.order.push_back((log_index, short, hlc));
+    pub(crate) fn add(&mut self, row: &Remembered) {
+        for short in row.requests.iter().map(|(request, _)| short(*request)) {
+            self.places.insert(short, row.log_index);
+            self.order.push_back((row.log_index, short, row.hlc));
+        }
     }
 
     /// The log index of the command that may belong to `request`. The row there says whether it does.
@@ -149,7 +175,12 @@ impl RememberedRequests {
     }
 }
 
-/// The outcome of `request`, if the command at `log_index` belongs to it.
+/// How long a request is remembered if so many `later` ones are.
+fn kept_for(later: usize) -> Duration {
+    if later < REMEMBERED_MAX as usize { REMEMBERED_FOR } else { REMEMBERED_FOR_IF_MANY }
+}
+
+/// The outcome of `request`, if the entry at `log_index` has it.
 ///
 /// # Errors
 /// [`EngineError`] when the engine cannot be read or the row is damaged.
@@ -163,8 +194,7 @@ pub(crate) fn outcome_at(
         return Ok(None);
     };
     let row = Remembered::decode(&row).ok_or_else(|| corrupt("remembered", group))?;
-    let is_it = row.log_index == log_index && row.request == request;
-    Ok(is_it.then_some(row.outcome))
+    Ok(row.outcome(request).filter(|_| row.log_index == log_index))
 }
 
 /// The values of the rows with these places, the last one first.
@@ -231,9 +261,8 @@ mod tests {
     fn row(log_index: u64, request: u128, millis: u64) -> Remembered {
         Remembered {
             log_index,
-            request: RequestId(request),
             hlc: Hlc(millis << 16),
-            outcome: Bytes::copy_from_slice(&request.to_be_bytes()),
+            requests: vec![(RequestId(request), Bytes::copy_from_slice(&request.to_be_bytes()))],
         }
     }
 
@@ -257,7 +286,7 @@ mod tests {
         let engine = MemoryEngine::new();
         write(&engine, &[row(5, 50, 1), row(4, 40, 1)]);
         let requests = RememberedRequests::load(&engine, GROUP, 5, Hlc(1 << 16)).unwrap();
-        assert_eq!(find(&engine, &requests, 50), Some(row(5, 50, 1).outcome));
+        assert_eq!(find(&engine, &requests, 50), row(5, 50, 1).outcome(RequestId(50)));
         assert_eq!(find(&engine, &requests, 60), None);
         // Another request with the same half of its id is not taken for it.
         assert_eq!(find(&engine, &requests, 50 + (1 << 64)), None);
@@ -297,7 +326,7 @@ mod tests {
             for at in (0..30).filter(|at| *at != no_command) {
                 let row = row(first + at, 100 + u128::from(at), minute(at));
                 write(&engine, std::slice::from_ref(&row));
-                running.add(row.log_index, row.request, row.hlc);
+                running.add(&row);
                 running.forget(row.log_index, row.hlc);
             }
             let now = Hlc(minute(29) << 16);
@@ -311,6 +340,36 @@ mod tests {
     #[test]
     fn rows_are_those_of_every_release() {
         stator_frozen::hold_bytes(1, "remembered row", "value", &row(5, 50, 1).encode());
+        stator_frozen::hold_bytes(4, "remembered row", "several", &shared(5, 2, 1).encode());
+    }
+
+    /// The row of an entry with `count` requests. The id of the first one is `log_index` times 100.
+    fn shared(log_index: u64, count: u128, millis: u64) -> Remembered {
+        let of = |number| row(log_index, u128::from(log_index) * 100 + number, millis).requests;
+        Remembered { requests: (0..count).flat_map(of).collect(), ..row(log_index, 0, millis) }
+    }
+
+    /// 64,000 writes a second in one group, for 20 seconds.
+    #[test]
+    fn shared_entries_are_remembered_beyond_the_deadline_in_bounded_memory() {
+        let (engine, mut running) = (MemoryEngine::new(), RememberedRequests::default());
+        let rows: Vec<_> = (1..=40_000).map(|at| shared(at, 32, at / 2)).collect();
+        write(&engine, &rows);
+        for row in &rows {
+            running.add(row);
+            running.forget(row.log_index, row.hlc);
+        }
+        let started = RememberedRequests::load(&engine, GROUP, 40_000, Hlc(20_000 << 16)).unwrap();
+        assert!(started.order == running.order);
+        assert_eq!(running.order.len(), 30_001 * 32);
+        assert_eq!(find(&engine, &started, 999_931), None);
+        assert_eq!(
+            find(&engine, &started, 1_000_031),
+            Some(1_000_031_u128.to_be_bytes().to_vec().into())
+        );
+        // Once they are old, as many stay as before entries were shared.
+        running.forget(40_001, Hlc(60_000 << 16));
+        assert_eq!(running.order.len(), REMEMBERED_MAX as usize);
     }
 
     #[test]
@@ -338,8 +397,9 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn a_row_is_read_as_it_was_written(log_index: u64, request: u128, hlc: u64, outcome in vec(any::<u8>(), 0..50)) {
-            let row = Remembered { log_index, request: RequestId(request), hlc: Hlc(hlc), outcome: outcome.into() };
+        fn a_row_is_read_as_it_was_written(log_index: u64, hlc: u64, requests in vec((any::<u128>(), vec(any::<u8>(), 0..50)), 1..4)) {
+            let requests = requests.into_iter().map(|(id, outcome)| (RequestId(id), outcome.into())).collect();
+            let row = Remembered { log_index, hlc: Hlc(hlc), requests };
             prop_assert_eq!(Remembered::decode(&row.encode()), Some(row));
         }
 

@@ -101,14 +101,15 @@ struct Outcome {
     purged: bool,
 }
 
-fn crash_at(budget: u64, loss: Loss, lie: bool) -> Result<Outcome, String> {
+fn crash_at(budget: u64, loss: Loss, lie: bool, has_journal: bool) -> Result<Outcome, String> {
     seed_randomness_of_this_thread(budget);
     let mut random = StdRng::seed_from_u64(budget);
     let disk = LossyDirectory::new();
     if lie {
         disk.lie_about_syncs();
     }
-    let engine = Arc::new(MemoryEngine::crashable());
+    let engine = MemoryEngine::crashable();
+    let engine = Arc::new(if has_journal { engine } else { engine.without_journal() });
     disk.cut_power_after(budget);
     // The power may fail before the node has started.
     let node_engine: Arc<dyn Engine> = engine.clone();
@@ -139,12 +140,21 @@ fn crash_at(budget: u64, loss: Loss, lie: bool) -> Result<Outcome, String> {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_nothing_counts_twice_at_any_crash_point() {
+    crash_at_every_point(true);
+}
+
+#[test]
+fn the_log_alone_brings_back_everything_at_any_crash_point() {
+    crash_at_every_point(false);
+}
+
+fn crash_at_every_point(has_journal: bool) {
     let (mut most, mut purged) = (0, false);
     // The kinds that lose the most at every point, and the others at some points.
     let kinds = [(Loss::All, 1), (Loss::Random, 1), (Loss::TornLastWrite, 3), (Loss::Nothing, 5)];
     for (loss, step) in kinds {
         for budget in (0..250).step_by(step) {
-            match crash_at(budget, loss, false) {
+            match crash_at(budget, loss, false, has_journal) {
                 Ok(outcome) => {
                     most = most.max(outcome.acknowledged);
                     purged |= outcome.purged;
@@ -160,6 +170,7 @@ fn nothing_acknowledged_is_lost_and_nothing_counts_twice_at_any_crash_point() {
 /// With a bug put in, the node never syncs. The test above must notice, or it proves nothing.
 #[test]
 fn a_node_that_never_syncs_is_caught() {
-    let caught = (10..160).filter(|budget| crash_at(*budget, Loss::All, true).is_err()).count();
+    let caught =
+        (10..160).filter(|budget| crash_at(*budget, Loss::All, true, true).is_err()).count();
     assert!(caught > 50, "only {caught} of 150 crashes showed it");
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use stator_engine::{Engine, FjallEngine, FjallOptions, Keyspace, WriteBatch};
+use stator_engine::{Engine, EngineOptions, FjallEngine, Keyspace, WriteBatch};
 use stator_storage_node_replication::testing::{Loss, LossyDirectory};
 
 use crate::crash_points::{KEY, live, value};
@@ -15,7 +15,7 @@ use crate::crash_points::{KEY, live, value};
 const PAGE: usize = 4096;
 
 fn open(directory: &Path) -> Result<Arc<dyn Engine>, String> {
-    let engine = FjallEngine::open(directory, &FjallOptions::default());
+    let engine = FjallEngine::open(directory, &EngineOptions::default());
     Ok(Arc::new(engine.map_err(|error| error.to_string())?))
 }
 

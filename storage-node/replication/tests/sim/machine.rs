@@ -129,10 +129,16 @@ impl Machine {
         if bug == Bug::LyingDisks {
             disk.lie_about_syncs();
         }
+        // Engines with and without a journal meet, as while a cluster converts.
+        let engine = MemoryEngine::crashable();
         Self {
             id,
             disk,
-            engine: Arc::new(MemoryEngine::crashable()),
+            engine: Arc::new(if id.0.is_multiple_of(2) {
+                engine
+            } else {
+                engine.without_journal()
+            }),
             metrics: ReplicationMetrics::default(),
             timing: match bug {
                 Bug::LongLease => Timing { lease: Duration::from_secs(3), ..timing() },

@@ -38,6 +38,7 @@ impl Software {
     /// Begins to serve, and returns what answers calls.
     pub(crate) fn begin(self) -> Handler {
         self.replication.enable_level_3();
+        self.replication.enable_level_4();
         if let Some(group) = self.replication.group(GROUP) {
             self.serve(group);
         }

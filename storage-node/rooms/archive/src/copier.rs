@@ -325,7 +325,15 @@ impl<'a> Copier<'a> {
             };
             let name = &table.row.name;
             let (size, copies) = (FILE_SIZE_BYTES_MAX, || archive.copies.being_made());
-            let made = next_file(&mut items, &mut priority, name, &key, size, copies, check)?;
+            let made = next_file(
+                &mut items,
+                &mut priority,
+                name,
+                &key,
+                size,
+                (copies, archive.cluster.engine.budget()),
+                check,
+            )?;
             Ok((made, items, priority))
         });
         made.await.map_err(|_| Stop::Abandoned)?

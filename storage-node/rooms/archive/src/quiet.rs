@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_backup_files::{FinishedFile, ItemFileWriter};
-use stator_engine::{Direction, Engine, Keyspace, ScanIterator};
+use stator_engine::{Budget, Direction, Engine, Keyspace, ScanIterator};
 use stator_table::codec::CodecError;
 use stator_table::{StoredItem, TableKey};
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use super::copier::Stop;
 
 /// Items and bytes that one step reads.
 const STEP_ITEMS_MAX: usize = 256;
-const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
+const STEP_SIZE_BYTES_MAX: usize = 64 << 10;
 /// Bytes of stored items in one file. As JSON they are somewhat longer.
 pub(super) const FILE_SIZE_BYTES_MAX: usize = 16 << 20;
 /// A pause lasts this many times as long as the step before it: reading takes a quarter of a processor at most, compressing half of
@@ -117,21 +117,22 @@ impl ItemScan {
 }
 
 /// Makes a file of the next items, of about `size_bytes_max`. `check` is called after each step and may end the work. What was read
-/// before it counts only if it succeeds. `copies` returns how many copies the node is making.
+/// before it counts only if it succeeds. `copies` returns how many copies the node is making. Each pause lasts at least as long
+/// as the node's `budget` says.
 pub(super) fn next_file(
     items: &mut ItemScan,
     priority: &mut Priority,
     table: &str,
     table_key: &TableKey,
     size_bytes_max: usize,
-    copies: impl Fn() -> u32 + Copy + Send,
+    (copies, budget): (impl Fn() -> u32 + Copy + Send, &Budget),
     check: impl Fn() -> Result<(), Stop>,
 ) -> Result<FileOfItems, Stop> {
     let (started, nice) = (Instant::now(), priority.nice);
     let made = std::thread::scope(|scope| {
         let (sender, receiver) = sync_channel(1);
-        let writer = scope.spawn(move || write(table, &receiver, nice, copies));
-        let read = read(items, table_key, size_bytes_max, &sender, check);
+        let writer = scope.spawn(move || write(table, &receiver, nice, copies, budget));
+        let read = read(items, table_key, size_bytes_max, &sender, budget, check);
         drop(sender);
         let written = writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // Report the writer's error first: the reader then only saw a closed channel.
@@ -150,6 +151,7 @@ fn read(
     table_key: &TableKey,
     size_bytes_max: usize,
     sender: &SyncSender<Vec<StoredItem>>,
+    budget: &Budget,
     check: impl Fn() -> Result<(), Stop>,
 ) -> Result<(u64, bool), Stop> {
     let (mut in_file, mut size_bytes) = (0, 0);
@@ -172,7 +174,7 @@ fn read(
         if in_file >= size_bytes_max {
             return Ok((size_bytes, true));
         }
-        pause(took * PAUSE_PER_READ);
+        pause(budget.spend(took, bytes).max(took * PAUSE_PER_READ));
     }
 }
 
@@ -183,6 +185,7 @@ fn write(
     items: &Receiver<Vec<StoredItem>>,
     nice: i32,
     copies: impl Fn() -> u32,
+    budget: &Budget,
 ) -> Result<FinishedFile, CodecError> {
     give_way(nice);
     let mut file = ItemFileWriter::new(table);
@@ -193,7 +196,9 @@ fn write(
             file.push(item.hlc, item.origin(), &item.attributes())?;
         }
         let computed = processor_time().saturating_sub(before);
-        pause(pace.pause_after(computed, started.elapsed(), copies()));
+        pause(
+            pace.pause_after(computed, started.elapsed(), copies()).max(budget.spend(computed, 0)),
+        );
     }
     Ok(file.finish())
 }
@@ -288,7 +293,7 @@ mod tests {
                 "t",
                 &TableKey::default(),
                 1 << 20,
-                || 1,
+                (|| 1, &Budget::default()),
                 || Ok(()),
             )
             .unwrap();
@@ -348,7 +353,7 @@ mod tests {
             "t",
             &TableKey::default(),
             1 << 20,
-            || 1,
+            (|| 1, &Budget::default()),
             stop,
         );
         assert!(matches!(made, Err(Stop::Abandoned)));
@@ -363,7 +368,7 @@ mod tests {
             "t",
             &TableKey::default(),
             1 << 20,
-            || 1,
+            (|| 1, &Budget::default()),
             || Ok(()),
         );
         assert!(matches!(made, Err(Stop::Failed(_))), "the item is damaged");

@@ -10,6 +10,7 @@
 //! group goes on. A node that is away delays the third step until it is back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_admin_api::{NodeState, NodeStatus, RaiseFormatsResponse};
@@ -24,7 +25,9 @@ use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_membership::replacement::unfinished;
 use stator_model::error::ApiError;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
+
+const CONVERT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The room that raises the cluster's format level.
 pub struct Formats {
@@ -36,11 +39,17 @@ impl Room for Formats {
         self.catalog_changed();
         self.cluster
             .run_as_meta_leader("tend formats", &self, async |room| room.tend_formats().await);
+        self.cluster.run("convert engine", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.convert_engine()).await;
+        });
     }
 
     fn catalog_changed(&self) {
         if self.cluster.format_level() >= FormatLevel::PROBES {
             self.cluster.replication.enable_level_3();
+        }
+        if self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES {
+            self.cluster.replication.enable_level_4();
         }
     }
 }
@@ -126,6 +135,35 @@ impl Formats {
         match raised.await {
             Ok(()) => tracing::info!(level = %demanded, "raised the format level"),
             Err(refusal) => tracing::debug!(?refusal, "cannot raise the format level; will retry"),
+        }
+    }
+
+    /// Takes the engine's own journal away, once the cluster has the level for that. After a kill, the next start does it.
+    async fn convert_engine(&self) {
+        let (cluster, mut versions) = (&self.cluster, self.cluster.catalog.versions());
+        while cluster.format_level() < FormatLevel::ONE_JOURNAL {
+            if versions.changed().await.is_err() {
+                return;
+            }
+        }
+        // From then on an earlier release refuses the volume by its level, instead of taking it for an empty one.
+        while cluster.volume_level() < FormatLevel::ONE_JOURNAL {
+            sleep(CONVERT_AGAIN_AFTER).await;
+        }
+        loop {
+            let engine = Arc::clone(&cluster.engine);
+            match cluster
+                .tasks
+                .spawn_blocking("convert engine", move || engine.drop_journal())
+                .await
+            {
+                Ok(Ok(true)) | Err(_) => return,
+                Ok(Ok(false)) => sleep(CONVERT_AGAIN_AFTER).await,
+                Ok(Err(problem)) => {
+                    tracing::warn!(%problem, "cannot convert the engine to format level 4; will retry");
+                    sleep(CONVERT_AGAIN_AFTER * 30).await;
+                }
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! Reading and writing items.
 //!
-//! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out.
+//! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out. `write_many` does so for a batch.
 //! - [`decide`] is the pure part of that: may the write happen, and what does it change? Transactions and expiry use it, too.
 //! - [`known`] is what the decision asks the leader.
 //! - [`read`] reads items by key, [`page`] the pages of Query and Scan.
@@ -12,6 +12,7 @@ mod known;
 pub mod page;
 mod read;
 pub mod write;
+mod write_many;
 pub mod write_message;
 
 use std::sync::Arc;

@@ -60,7 +60,7 @@ pub struct WriteTexts {
 }
 
 /// A write on its way to the leader of the item's group.
-struct RoutedWrite<'a> {
+pub(super) struct RoutedWrite<'a> {
     items: &'a Items,
     write: &'a ItemWrite,
     /// By the newest catalog that the router has seen.
@@ -93,27 +93,57 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
-        let request_id = self.cluster.request_id();
-        let mut table = Arc::clone(&write.table);
-        let need = Need::of_write(&write.operation);
+        let routed = self
+            .route_write(write, Arc::clone(&write.table), self.cluster.request_id(), deadline)
+            .await?;
+        self.write_routed(routed, false, deadline).await
+    }
+
+    /// Sends a write until it has a result. `is_unknown` says whether an earlier attempt on this route may have been executed.
+    pub(super) async fn write_routed(
+        &self,
+        mut routed: RoutedWrite<'_>,
+        mut is_unknown: bool,
+        deadline: Instant,
+    ) -> Result<WriteOutcome, ApiError> {
         loop {
-            if table.check_serves(need).is_err() {
-                table = self.cluster.reconsider(&table, need, deadline).await?;
-            }
-            let partition = table.partition_for(&write.key)?.clone();
-            let routed = RoutedWrite {
-                items: self,
-                write,
-                table: Arc::clone(&table),
-                partition,
-                request_id,
-            };
-            match self.cluster.route(&routed, deadline).await {
+            match self.cluster.route_on(&routed, deadline, &mut is_unknown).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => table = self.cluster.renewed(&table, deadline).await?,
+                Err(RouteError::Stale) => {
+                    let table = self.cluster.renewed(&routed.table, deadline).await?;
+                    let (write, request_id) = (routed.write, routed.request_id);
+                    let renewed = self.route_write(write, table, request_id, deadline).await?;
+                    (routed.table, routed.partition, is_unknown) =
+                        (renewed.table, renewed.partition, false);
+                }
             }
         }
+    }
+
+    /// Finds the partition of a write, in a newer version of `table` if that one does not serve it.
+    async fn route_write<'a>(
+        &'a self,
+        write: &'a ItemWrite,
+        mut table: Arc<Table>,
+        request_id: RequestId,
+        deadline: Instant,
+    ) -> Result<RoutedWrite<'a>, ApiError> {
+        let need = Need::of_write(&write.operation);
+        if table.check_serves(need).is_err() {
+            table = self.cluster.reconsider(&table, need, deadline).await?;
+        }
+        self.routed(write, table, request_id)
+    }
+
+    pub(super) fn routed<'a>(
+        &'a self,
+        write: &'a ItemWrite,
+        table: Arc<Table>,
+        request_id: RequestId,
+    ) -> Result<RoutedWrite<'a>, ApiError> {
+        let partition = table.partition_for(&write.key)?.clone();
+        Ok(RoutedWrite { items: self, write, table, partition, request_id })
     }
 
     /// A write that another node's router sent here.
@@ -263,6 +293,13 @@ impl Items {
     }
 }
 
+impl RoutedWrite<'_> {
+    pub(super) fn message(&self, deadline_millis: u32) -> WriteMessage {
+        let message = to_message(self.write, &self.table, &self.partition);
+        WriteMessage { request_id: self.request_id, deadline_millis, ..message }
+    }
+}
+
 impl Routed for RoutedWrite<'_> {
     type Output = WriteOutcome;
 
@@ -286,8 +323,7 @@ impl Routed for RoutedWrite<'_> {
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {
-        let message = to_message(self.write, &self.table, &self.partition);
-        DataRequest::Write(WriteMessage { request_id: self.request_id, deadline_millis, ..message })
+        DataRequest::Write(self.message(deadline_millis))
     }
 
     fn output(&self, answer: DataAnswer) -> Option<WriteOutcome> {

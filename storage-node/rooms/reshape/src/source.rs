@@ -116,9 +116,10 @@ impl Reshaper {
                     ReshapeAnswer::NotYet
                 });
             }
-            // The scan takes half of the other group's time at most. Catching up with clients cannot rest.
+            // The scan takes half of the other group's time at most, and less beside clients. Catching up with clients cannot rest.
             if was_scanning {
-                sleep(started.elapsed().min(MIGRATE_FOR)).await;
+                let took = started.elapsed().min(MIGRATE_FOR);
+                sleep(self.cluster.engine.budget().spend(took, 0).clamp(took, MIGRATE_FOR)).await;
             }
         }
     }

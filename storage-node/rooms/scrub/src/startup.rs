@@ -64,8 +64,8 @@ impl Repair {
         } else if self.bootstrap.has_peers() {
             "Put the file back, or start the node with --scrub-repair=true"
         } else {
-            "Put the file back. If it is lost and was in engine/, move that directory away, and the node tries to rebuild it from \
-             its log. Otherwise keep this volume and start with an empty one. Then restore the tables with `stator recover`, or run `stator replace-node` if the cluster has other nodes"
+            "Put the file back, or the whole directory. If a file of engine/ is lost, move that directory away, and the node tries to \
+             rebuild it from its log. If that fails too, keep this volume and start with an empty one. Then restore the tables with `stator recover`, or run `stator replace-node` if the cluster has other nodes"
         };
         Some(format!("{description}. {remedy}; see docs/how-to/replace-a-node.md"))
     }

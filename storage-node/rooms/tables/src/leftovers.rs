@@ -236,9 +236,11 @@ fn remove(
         };
         lower = Bound::Excluded(last.key.to_vec());
         engine.write(batch)?;
-        std::thread::sleep(started.elapsed() * PAUSE_PER_BATCH);
+        let took = started.elapsed();
+        std::thread::sleep(engine.budget().spend(took, 0).max(took * PAUSE_PER_BATCH));
     }
-    Ok(())
+    // No log has these deletions. After a crash the next search would find the rows again, but their space should not wait for that.
+    engine.persist()
 }
 
 #[cfg(test)]

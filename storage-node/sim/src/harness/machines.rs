@@ -322,7 +322,7 @@ impl TestNodes {
             complete: true,
             level: *level,
         };
-        let (engine, log) = (Arc::new(RecordingEngine::new(&self.written)), LossyDirectory::new());
+        let (engine, log) = (self.empty_engine(*level), LossyDirectory::new());
         let machine = Machine {
             identity,
             rack: rack.to_owned(),
@@ -333,6 +333,11 @@ impl TestNodes {
         };
         self.site.machines.lock().insert(node_id, machine);
         node_id
+    }
+
+    fn empty_engine(&self, level: FormatLevel) -> Arc<RecordingEngine> {
+        let engine = RecordingEngine::new(&self.written);
+        Arc::new(if level >= FormatLevel::ONE_JOURNAL { engine.without_journal() } else { engine })
     }
 
     /// What a process reads before it opens its engine, if the nodes guard against rollbacks.
@@ -349,7 +354,7 @@ impl TestNodes {
         let (run, restart) = (self.random.next_u64(), scrub.repair_is_due.clone());
         let guard = RollbackGuard::of(machine.record.clone(), node, run, restart).unwrap();
         if guard.must_discard() {
-            machine.engine = Arc::new(RecordingEngine::new(&self.written));
+            machine.engine = self.empty_engine(machine.identity.level);
             machine.log = LossyDirectory::new();
             guard.note_discarded().unwrap();
         }

@@ -89,10 +89,9 @@ impl Harm {
     }
 
     pub(super) fn is_named_in(&self, message: &str) -> bool {
-        let is_suspected = self.path.ends_with("current")
-            && message.contains(self.path.parent().unwrap().to_str().unwrap())
-            && message.contains("the file `current` beside it is outdated");
-        is_suspected || message.contains(self.path.to_str().unwrap())
+        let is_of_the_cut =
+            self.path.starts_with("engine/trees") && message.contains("engine/trees/cut-* is");
+        is_of_the_cut || message.contains(self.path.to_str().unwrap())
     }
 
     pub(super) fn apply(&self, volume: &Path, earlier: &Path) {
@@ -101,7 +100,7 @@ impl Harm {
             Kind::Missing => remove(&path),
             Kind::Empty => replace(&path, &[]),
             Kind::Truncated => {
-                // Segments and journals end in preallocated zeros.
+                // Segments end in preallocated zeros.
                 let bytes = fs::read(&path).unwrap();
                 let used = bytes.chunks(4096).take_while(|page| **page != [0; 4096]).count() * 4096;
                 replace(&path, &bytes[..used.min(bytes.len()) / 2]);

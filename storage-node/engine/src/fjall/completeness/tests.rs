@@ -8,7 +8,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::*;
 use crate::fjall::tests::wait_until;
-use crate::fjall::{FjallEngine, FjallOptions};
+use crate::fjall::{EngineOptions, FjallEngine};
 use crate::{Direction, Engine as _, Keyspace, WriteBatch};
 
 struct Store {
@@ -18,7 +18,7 @@ struct Store {
 }
 
 fn open(directory: &Path) -> Result<FjallEngine, EngineError> {
-    FjallEngine::open(directory, &FjallOptions::default())
+    FjallEngine::open(directory, &EngineOptions::default())
 }
 
 fn copy(from: &Path, to: &Path) {

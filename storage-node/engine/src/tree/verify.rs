@@ -1,87 +1,80 @@
 //! Verifies table files, and tells damage from other errors.
 //!
-//! The list of a keyspace's files has the XXH3-128 of each whole file. Fjall never compares it. The comparison here covers indexes
-//! and filters, too, and goes past fjall's cache of blocks.
+//! The list of a keyspace's files has the XXH3-128 of each whole file. lsm-tree never compares it. The comparison here covers indexes
+//! and filters, too, and goes past the cache of blocks.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use fjall::AbstractTree as _;
+use lsm_tree::Table;
 use rustix::io::Errno;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::Keyspaces;
 use crate::{EngineError, EngineFile, FileState, Keyspace};
 
 const CHUNK_SIZE_BYTES: usize = 1 << 20;
 
-/// See [`super::Engine::suspicions`]. All engines of the process share it, so that reads carry no state. Another engine's error costs
+/// See [`crate::Engine::suspicions`]. All engines of the process share it, so that reads carry no state. Another engine's error costs
 /// a needless check at the worst.
 static SUSPICIONS: AtomicU64 = AtomicU64::new(0);
 
-pub(super) fn suspicions() -> u64 {
+pub(crate) fn suspicions() -> u64 {
     SUSPICIONS.load(Ordering::Relaxed)
 }
 
-/// Converts an error of fjall, and counts it if damage may be its cause.
-pub(super) fn error(cause: fjall::Error) -> EngineError {
+/// Counts an error that damage may have caused.
+pub(crate) fn suspect() {
+    SUSPICIONS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Converts an error of a tree, and counts it if damage may be its cause.
+pub(crate) fn error(cause: lsm_tree::Error) -> EngineError {
     use lsm_tree::Error as Tree;
-    let (is_damage, is_suspect) = match &cause {
-        fjall::Error::Storage(
-            Tree::ChecksumMismatch { .. }
-            | Tree::Decompress(_)
-            | Tree::InvalidHeader(_)
-            | Tree::InvalidTag(_)
-            | Tree::InvalidTrailer
-            | Tree::Unrecoverable,
-        ) => (true, true),
-        fjall::Error::Storage(Tree::Io(cause)) => (false, is_loss(cause)),
-        // Fjall's worker poisons the engine when a compaction meets damage, and tells nobody why.
-        fjall::Error::Poisoned => (false, true),
-        _ => (false, false),
-    };
-    SUSPICIONS.fetch_add(u64::from(is_suspect), Ordering::Relaxed);
-    match cause {
-        fjall::Error::Poisoned => EngineError::Poisoned,
-        cause if is_damage => EngineError::Damaged(Box::new(cause)),
-        cause => EngineError::Io(Box::new(cause)),
+    match &cause {
+        Tree::ChecksumMismatch { .. }
+        | Tree::Decompress(_)
+        | Tree::InvalidHeader(_)
+        | Tree::InvalidTag(_)
+        | Tree::InvalidTrailer
+        | Tree::Unrecoverable => {
+            suspect();
+            return EngineError::Damaged(Box::new(cause));
+        }
+        Tree::Io(cause) if is_loss(cause) => suspect(),
+        _ => {}
     }
+    EngineError::Io(Box::new(cause))
 }
 
 /// Whether an error says that bytes are gone. Others, such as too many open files, say nothing about the data.
-pub(super) fn is_loss(error: &io::Error) -> bool {
+pub(crate) fn is_loss(error: &io::Error) -> bool {
     // File systems with checksums of their own answer `BADMSG`.
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
         || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
-pub(super) fn files(keyspaces: &Keyspaces) -> Vec<EngineFile> {
-    let mut files = Vec::new();
-    for keyspace in Keyspace::ALL {
-        let version = keyspaces.of(keyspace).tree.current_version();
-        files.extend(version.iter_tables().map(|table| EngineFile {
-            keyspace,
-            id: table.id(),
-            size_bytes: table.metadata.file_size,
-        }));
-    }
-    files.sort_by_key(|file| (file.keyspace, file.id));
+/// Describes the `tables` of a keyspace, ordered by id.
+pub(crate) fn files<'a>(
+    keyspace: Keyspace,
+    tables: impl Iterator<Item = &'a Table>,
+) -> Vec<EngineFile> {
+    let file = |table: &Table| EngineFile {
+        keyspace,
+        id: table.id(),
+        size_bytes: table.metadata.file_size,
+    };
+    let mut files: Vec<_> = tables.map(file).collect();
+    files.sort_by_key(|file| file.id);
     files
 }
 
-pub(super) fn verify(
-    keyspaces: &Keyspaces,
-    file: EngineFile,
+/// Compares the file of `table` with its checksum. No compaction removes the file while that handle exists.
+pub(crate) fn verify(
+    table: Option<Table>,
     pause: &mut dyn FnMut(),
 ) -> Result<FileState, EngineError> {
-    // As long as this handle exists, no compaction removes the file.
-    let table = {
-        let version = keyspaces.of(file.keyspace).tree.current_version();
-        let mut tables = version.iter_tables();
-        tables.find(|table| table.id() == file.id).cloned()
-    };
     let Some(table) = table else { return Ok(FileState::Whole) };
     let mut problem = String::new();
     // A fault of the memory or of a cable does not show twice.
@@ -121,26 +114,26 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::fjall::{FjallEngine, FjallOptions};
-    use crate::{Direction, Engine as _, WriteBatch};
+    use crate::{Direction, DiskEngine, Engine as _, EngineOptions, Journal, WriteBatch};
 
     /// An engine that was opened anew, its one file of items, and the path of that.
-    fn filled(directory: &Path) -> (FjallEngine, EngineFile, PathBuf) {
-        let open = || FjallEngine::open(directory, &FjallOptions::default()).unwrap();
-        let engine = open();
+    fn filled(directory: &Path, journal: Journal) -> (DiskEngine, EngineFile, PathBuf) {
+        let fjall = crate::FjallEngine::open(directory, &EngineOptions::default()).unwrap();
         let mut batch = WriteBatch::new();
         for number in 1..500_u32 {
             batch.put(Keyspace::Items, format!("key {number}"), number.to_be_bytes().repeat(50));
         }
-        engine.write(batch).unwrap();
-        engine.persist().unwrap();
-        engine.keyspaces.of(Keyspace::Items).rotate_memtable_and_wait().unwrap();
-        drop(engine);
-        let engine = open();
+        fjall.write(batch).unwrap();
+        fjall.flush().unwrap();
+        drop(fjall);
+        let engine = DiskEngine::open(directory, &EngineOptions::default(), journal).unwrap();
         let [file] = engine.files()[..] else { panic!("{:?}", engine.files()) };
-        let version = engine.keyspaces.of(Keyspace::Items).tree.current_version();
-        let path = version.iter_tables().next().unwrap().path.to_path_buf();
-        (engine, file, path)
+        let mut files = crate::fixtures::all_files(directory).into_iter();
+        let is_it = |path: &Path| path.parent().is_some_and(|folder| folder.ends_with("tables"));
+        let (path, _) = files
+            .find(|(path, bytes)| is_it(path) && bytes.len() as u64 >= file.size_bytes)
+            .unwrap();
+        (engine, file, directory.join(path))
     }
 
     fn flip(path: &Path, offset: u64) {
@@ -152,8 +145,12 @@ mod tests {
 
     #[test]
     fn one_bit_anywhere_in_a_file_is_found_although_the_cache_has_all_blocks() {
+        [Journal::Own, Journal::Log].into_iter().for_each(check_bits);
+    }
+
+    fn check_bits(journal: Journal) {
         let directory = tempfile::tempdir().unwrap();
-        let (engine, file, path) = filled(directory.path());
+        let (engine, file, path) = filled(directory.path(), journal);
         let rows = || engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward);
         assert_eq!(rows().flatten().count(), 499);
         let state = || engine.verify(file, &mut || {}).unwrap();
@@ -174,8 +171,12 @@ mod tests {
     /// Fjall's iterators go on behind an error, without the rows of the damaged file. They would show versions that these replace.
     #[test]
     fn a_scan_ends_at_a_damaged_block_and_raises_a_suspicion() {
+        [Journal::Own, Journal::Log].into_iter().for_each(check_scans);
+    }
+
+    fn check_scans(journal: Journal) {
         let directory = tempfile::tempdir().unwrap();
-        let (engine, file, path) = filled(directory.path());
+        let (engine, file, path) = filled(directory.path(), journal);
         let mut batch = WriteBatch::new();
         batch.put(Keyspace::Items, "later", "value");
         engine.write(batch).unwrap();

@@ -1,13 +1,13 @@
 //! How fast a keyspace may be written while its compactions are behind.
 //!
-//! Each flush adds a run to level 0, and a compaction removes all runs there at once. Fjall lets writers go on at full speed
-//! until there are 30 runs. Then it stops them until a compaction has ended, which takes many seconds. Here writers slow down
-//! early and by little, so that the number of runs settles where compactions keep up.
+//! Each flush adds a run to level 0, and a compaction removes all runs there at once. Every run makes reads slower, and at 30 runs
+//! fjall stops its writers for many seconds. So writers slow down early and by little, and the number of runs settles where
+//! compactions keep up.
 
 use std::time::Duration;
 
 /// Up to so many runs, writers do not slow down. An ordinary compaction lets that many pile up.
-const FREE_RUNS: usize = 10;
+pub(crate) const FREE_RUNS: usize = 10;
 
 /// The number of runs at which writers are slowest. Fjall stops them at 30.
 const RUNS_MAX: usize = 28;
@@ -21,7 +21,7 @@ const RATE_MIN: u64 = 1;
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// How long a batch of `size_bytes` waits for a keyspace with that many runs in level 0.
-pub(super) fn pause(runs: usize, size_bytes: u64, memtable_size_bytes: u64) -> Duration {
+pub(crate) fn pause(runs: usize, size_bytes: u64, memtable_size_bytes: u64) -> Duration {
     if runs <= FREE_RUNS {
         return Duration::ZERO;
     }

@@ -1,0 +1,195 @@
+//! The engine on disk from format level 4 on: memtables of our own over four trees of `lsm-tree`, and no journal (ADR 0034).
+//!
+//! A write changes only the memtable. The Raft log is its journal. A flush writes the rows of all keyspaces to tables, and then
+//! records the new version of every tree in one file, the [`cut`]. A start goes back to that cut.
+//!
+//! Reads and writes never call a tree, which holds its lock while it syncs. They use a [`view::View`], which [`flush`] and
+//! [`compact`] replace when their files are durable.
+
+mod compact;
+mod cut;
+mod flush;
+mod memtable;
+mod pacer;
+mod state;
+mod tables;
+mod trees;
+mod view;
+
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use bytes::Bytes;
+
+pub(crate) use self::cut::{create, exists};
+use self::state::Core;
+use self::trees::Trees;
+pub(crate) use self::trees::empty;
+use self::view::Snapshot;
+use crate::tree::files::io_error;
+use crate::tree::{space, verify};
+use crate::{
+    Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
+    Keyspace, ScanIterator, WriteBatch, is_empty_range,
+};
+
+/// A larger batch would hold up the caller's thread for more than a fraction of a millisecond.
+const INLINE_ROWS_MAX: usize = 256;
+
+/// An [`Engine`] without a journal. Dropping it loses what was not flushed, as a crash does.
+pub(crate) struct LsmEngine {
+    core: Arc<Core>,
+    trees: Arc<Trees>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl LsmEngine {
+    /// Opens the trees that [`create`] has made in `directory`, as of their cut.
+    ///
+    /// # Errors
+    /// [`EngineError::Incomplete`] when a file of the cut is missing, truncated or outdated. The files then stay as they are.
+    pub(crate) fn open(directory: &Path, options: &EngineOptions) -> Result<Self, EngineError> {
+        let core = Arc::new(Core::new(options));
+        let trees = Arc::new(Trees::open(directory, options, &core)?);
+        let mut engine = Self { core, trees, threads: Vec::new() };
+        engine.spawn("engine flush", flush::run)?;
+        engine.spawn("engine compact", compact::run)?;
+        Ok(engine)
+    }
+
+    fn spawn(&mut self, name: &str, run: fn(&Arc<Core>, &Trees)) -> Result<(), EngineError> {
+        let (core, trees) = (Arc::clone(&self.core), Arc::clone(&self.trees));
+        let run = move || {
+            // Otherwise writers would wait for this thread for ever.
+            if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(&core, &trees)))
+                .is_err()
+            {
+                core.fail(&"a thread of the engine panicked");
+            }
+        };
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+        self.threads.push(thread.map_err(io_error)?);
+        Ok(())
+    }
+}
+
+impl Drop for LsmEngine {
+    fn drop(&mut self) {
+        self.core.stop();
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+        self.trees.keep_files_of_the_cut(&self.core);
+    }
+}
+
+impl Engine for LsmEngine {
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.core.view().get(keyspace, key, memtable::NEWEST)
+    }
+
+    fn snapshot(&self) -> Box<dyn EngineSnapshot> {
+        Box::new(Snapshot::of(self.core.view()))
+    }
+
+    fn scan(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'_> {
+        Snapshot::of(self.core.view()).rows(keyspace, lower, upper, direction)
+    }
+
+    fn hold(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+    ) -> ScanIterator<'static> {
+        Snapshot::of(self.core.view()).rows(keyspace, lower, upper, Direction::Forward)
+    }
+
+    fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        batch.check()?;
+        let pause = self.core.pause(&batch);
+        if !pause.is_zero() {
+            std::thread::sleep(pause);
+        }
+        self.core.write(batch)
+    }
+
+    fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
+        batch.check()?;
+        if batch.writes.len() > INLINE_ROWS_MAX || !self.core.pause(&batch).is_zero() {
+            return Ok(Some(batch));
+        }
+        self.core.try_write(batch)
+    }
+
+    fn persist(&self) -> Result<(), EngineError> {
+        self.core.flush()
+    }
+
+    fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {
+        Some(Box::new(Snapshot::of(Arc::new(self.core.view().without_memtables()))))
+    }
+
+    fn budget(&self) -> &Budget {
+        &self.core.budget
+    }
+
+    fn drop_files(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+    ) -> Result<(), EngineError> {
+        if is_empty_range(lower, upper) {
+            return Ok(());
+        }
+        // The entries that have made these rows needless must not be less durable than their removal.
+        self.core.flush()?;
+        let _hurry = self.core.hurry();
+        self.trees.drop_range(keyspace, lower, upper)?;
+        self.trees.commit(&self.core, None)?;
+        self.core.free_tables();
+        Ok(())
+    }
+
+    fn set_short_of_room(&self, is_short: bool) {
+        self.core.set_short(is_short);
+    }
+
+    fn compaction_size_bytes(&self) -> u64 {
+        let view = self.core.view();
+        let sizes =
+            view.tables.iter().map(|tables| space::compaction_size_bytes(&tables.level_sizes));
+        let unflushed: u64 =
+            view.sealed.iter().chain([&view.active]).map(|it| it.size_bytes()).sum();
+        // One compaction runs at a time, and a flush beside it.
+        sizes.max().unwrap_or_default() + unflushed
+    }
+
+    fn files(&self) -> Vec<EngineFile> {
+        let view = self.core.view();
+        let of = |keyspace| verify::files(keyspace, view.tables.of(keyspace).iter());
+        Keyspace::ALL.into_iter().flat_map(of).collect()
+    }
+
+    fn verify(&self, file: EngineFile, pause: &mut dyn FnMut()) -> Result<FileState, EngineError> {
+        let view = self.core.view();
+        let table =
+            view.tables.of(file.keyspace).iter().find(|table| table.id() == file.id).cloned();
+        drop(view);
+        verify::verify(table, pause)
+    }
+
+    fn suspicions(&self) -> u64 {
+        verify::suspicions()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,162 @@
+//! The thread that compacts the trees, one step of one tree at a time, and removes replaced files.
+//!
+//! A tree is compacted when flushes have added tables to it, and when it is full of tombstones. Without the second reason, deletions
+//! after the last write would never give their space back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use lsm_tree::compaction::Leveled;
+use lsm_tree::{AbstractTree as _, Table};
+
+use super::state::Core;
+use super::tables::Tables;
+use super::trees::{Trees, WATERMARK};
+use super::view::View;
+use crate::each::Each;
+use crate::tree::space::{self, FILE_SIZE_BYTES, LEVEL_SIZE_BYTES, Trouble};
+use crate::tree::verify::error;
+use crate::{EngineError, Keyspace};
+
+/// The pause between two looks while there is nothing to do.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// Every flush adds a table to each tree, however small. Merging level 0 rewrites the next level. So it waits until level 0 has
+/// one part in so many of that level's size, or so many runs.
+const PARTS_MAX: u64 = 8;
+const DEFERRED_RUNS_MAX: usize = 7;
+
+/// What the thread knows of one tree.
+#[derive(Default)]
+struct Job {
+    phase: Phase,
+    /// The tombstones that the last reclaim has left.
+    left: u64,
+    trouble: Trouble,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Phase {
+    /// Compacts until every level is within its size.
+    #[default]
+    Leveling,
+    /// Moves every level down to the last one, where tombstones end, until at most so many are left.
+    Reclaiming(u64),
+    /// This version needs no compaction.
+    Resting(u64),
+}
+
+pub(super) fn run(core: &Arc<Core>, trees: &Trees) {
+    let mut jobs = Each::<Job>::default();
+    let mut has_worked = true;
+    while core.rest(LOOK_EVERY, |_| has_worked) {
+        let may_retry = !std::mem::take(&mut has_worked);
+        for keyspace in Keyspace::ALL {
+            let job = jobs.of_mut(keyspace);
+            if job.trouble.is_resting() && (!may_retry || job.trouble.rests()) {
+                continue;
+            }
+            let first_id = trees.tree(keyspace).next_table_id();
+            match job.step(core, trees, keyspace) {
+                Ok(worked) => {
+                    (has_worked, job.trouble) = (has_worked || worked, Trouble::default())
+                }
+                Err(_) if core.check().is_err() => return,
+                Err(problem) => {
+                    // This loses nothing. Most likely the disk has no room for the output.
+                    tracing::warn!(%problem, ?keyspace, "a compaction failed; will retry");
+                    job.trouble.add();
+                    trees.remove_orphans(core, keyspace, first_id);
+                }
+            }
+            core.free_tables();
+        }
+    }
+}
+
+impl Job {
+    /// Returns whether there may be more to do.
+    fn step(
+        &mut self,
+        core: &Core,
+        trees: &Trees,
+        keyspace: Keyspace,
+    ) -> Result<bool, EngineError> {
+        let tree = trees.tree(keyspace);
+        let (version, size_bytes) = {
+            let view = core.view();
+            let tables = view.tables.of(keyspace);
+            (tables.version, tables.level_sizes.iter().sum::<u64>())
+        };
+        let compacted = match self.phase {
+            Phase::Resting(rested) => return self.look(core, keyspace, rested),
+            Phase::Leveling => tree.compact(Arc::new(Leveled::default()), WATERMARK),
+            // One compaction of everything needs no more room than others, and leaves no tombstone.
+            Phase::Reclaiming(_) if size_bytes <= LEVEL_SIZE_BYTES => {
+                tree.major_compact(FILE_SIZE_BYTES, WATERMARK)
+            }
+            // With no room in any level but the last, every level is worth compacting into the one below.
+            Phase::Reclaiming(_) => {
+                tree.compact(Arc::new(Leveled::default().with_l0_threshold(0)), WATERMARK)
+            }
+        };
+        compacted.map_err(error)?;
+        let has_changed = tree.current_version().id() != version;
+        if has_changed {
+            trees.commit(core, None)?;
+        }
+        if let Phase::Reclaiming(goal) = self.phase
+            && (!has_changed || size_bytes <= LEVEL_SIZE_BYTES || tree.tombstone_count() <= goal)
+        {
+            (self.phase, self.left) = (Phase::Leveling, tree.tombstone_count());
+        } else if !has_changed {
+            self.phase = Phase::Resting(version);
+        }
+        Ok(true)
+    }
+
+    /// Decides whether a resting tree needs work, and returns that.
+    fn look(&mut self, core: &Core, keyspace: Keyspace, rested: u64) -> Result<bool, EngineError> {
+        let is_short = core.is_short();
+        if self.has_many_tombstones(&core.view(), keyspace, is_short) {
+            core.flush()?;
+            // The flush may have dropped them.
+            let flushed = core.view().without_memtables();
+            if self.has_many_tombstones(&flushed, keyspace, is_short) {
+                self.phase = Phase::Reclaiming(tombstones(flushed.tables.of(keyspace)) / PARTS_MAX);
+                return Ok(true);
+            }
+        }
+        let view = core.view();
+        let tables = view.tables.of(keyspace);
+        let is_due = tables.version != rested && !is_deferred(tables);
+        if is_due {
+            self.phase = Phase::Leveling;
+        }
+        Ok(is_due)
+    }
+
+    fn has_many_tombstones(&mut self, view: &View, keyspace: Keyspace, is_short: bool) -> bool {
+        let tables = view.tables.of(keyspace);
+        let mut tombstones = tombstones(tables);
+        let mut rows: u64 = tables.iter().map(|table| table.metadata.item_count).sum();
+        self.left = self.left.min(tombstones);
+        for (keys, deletions) in
+            view.sealed.iter().chain([&view.active]).map(|it| it.counts(keyspace))
+        {
+            (rows, tombstones) = (rows + keys, tombstones + deletions);
+        }
+        space::is_due(tombstones - self.left, rows, is_short)
+    }
+}
+
+fn tombstones(tables: &Tables) -> u64 {
+    tables.iter().map(Table::tombstone_count).sum()
+}
+
+fn is_deferred(tables: &Tables) -> bool {
+    let mut sizes = tables.level_sizes.iter().copied();
+    let (first, next) =
+        (sizes.next().unwrap_or_default(), sizes.find(|size| *size > 0).unwrap_or_default());
+    tables.level_0_runs < DEFERRED_RUNS_MAX && first * PARTS_MAX < next.min(LEVEL_SIZE_BYTES)
+}

@@ -1,0 +1,298 @@
+//! What readers, writers and the two threads of the engine share. Nobody uses the disk while holding a lock of this file.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+
+use super::memtable::{self, Memtable};
+use super::tables::Tables;
+use super::view::View;
+use crate::each::Each;
+use crate::tree::pace;
+use crate::{Budget, EngineError, EngineOptions, WriteBatch};
+
+/// Writers wait when the active memtable is full and so many others wait for their flush.
+const SEALED_MAX: usize = 2;
+
+/// Compactions stop pausing at so many runs in level 0, shortly before writers would slow down.
+const URGENT_RUNS: usize = pace::FREE_RUNS - 1;
+
+pub(super) struct Core {
+    pub(super) budget: Budget,
+    /// Replaced only under `state`.
+    view: RwLock<Arc<View>>,
+    /// A writer holds this until its batch is in the memtable.
+    state: Mutex<State>,
+    changed: Condvar,
+    memtable_size_bytes: u64,
+}
+
+#[derive(Default)]
+struct State {
+    phase: Phase,
+    /// The size of the active memtable, and the size at which it is sealed.
+    size_bytes: u64,
+    size_bytes_max: u64,
+    /// The seed of the next limit.
+    random: u64,
+    /// The numbers of memtables that were sealed and flushed since the start.
+    sealed: u64,
+    flushed: u64,
+    /// The callers that wait for a flush, and those that wait for the running compaction.
+    awaiting_flush: usize,
+    awaiting_compaction: usize,
+    is_short: bool,
+    /// What views no longer have. A reader must not be the last owner: freeing a memtable or a file takes milliseconds.
+    old_memtables: Vec<Arc<Memtable>>,
+    old_tables: Vec<Arc<Tables>>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Phase {
+    #[default]
+    Running,
+    /// A flush or the record of a cut has failed. Nothing is written any more.
+    Failed,
+    Stopping,
+}
+
+/// The two kinds of background work.
+#[derive(Clone, Copy)]
+pub(super) enum Work {
+    Flush,
+    Compaction,
+}
+
+/// How background work goes on after a step.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Urgency {
+    /// It pauses as the budget says.
+    Low,
+    /// It does not pause, because writers or a caller would have to wait.
+    High,
+    /// It ends.
+    Abort,
+}
+
+/// Compactions do not pause while this exists.
+pub(super) struct Hurry<'a>(&'a Core);
+
+impl Drop for Hurry<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().awaiting_compaction -= 1;
+    }
+}
+
+impl State {
+    /// Begins an empty memtable with a limit of its own, so that replicas do not flush at the same moments.
+    fn begin_memtable(&mut self, size_bytes_min: u64) {
+        self.random = xxhash_rust::xxh3::xxh3_64(&self.random.to_le_bytes());
+        (self.size_bytes, self.size_bytes_max) =
+            (0, size_bytes_min + self.random % size_bytes_min.max(1));
+    }
+
+    fn check(&self) -> Result<(), EngineError> {
+        if self.phase == Phase::Running { Ok(()) } else { Err(EngineError::Poisoned) }
+    }
+}
+
+impl Core {
+    pub(super) fn new(options: &EngineOptions) -> Self {
+        let mut state = State { random: options.seed, ..State::default() };
+        state.begin_memtable(options.memtable_size_bytes_max / 2);
+        Self {
+            budget: options.budget.clone(),
+            view: RwLock::default(),
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            memtable_size_bytes: options.memtable_size_bytes_max / 2,
+        }
+    }
+
+    pub(super) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.read())
+    }
+
+    /// How long a batch waits for compactions.
+    pub(super) fn pause(&self, batch: &WriteBatch) -> Duration {
+        let runs = self.level_0_runs();
+        if runs <= pace::FREE_RUNS {
+            return Duration::ZERO;
+        }
+        pace::pause(
+            runs,
+            batch.writes.iter().map(memtable::size_bytes).sum(),
+            self.memtable_size_bytes,
+        )
+    }
+
+    fn level_0_runs(&self) -> usize {
+        self.view.read().tables.iter().map(|tables| tables.level_0_runs).max().unwrap_or_default()
+    }
+
+    /// Adds a batch to the memtable, and waits for a flush if there is no room.
+    pub(super) fn write(&self, mut batch: WriteBatch) -> Result<(), EngineError> {
+        let mut state = self.state.lock();
+        while let Some(refused) = self.insert(&mut state, batch)? {
+            batch = refused;
+            self.changed.wait(&mut state);
+        }
+        Ok(())
+    }
+
+    /// Adds a batch to the memtable, or returns it if there is no room.
+    pub(super) fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
+        self.insert(&mut self.state.lock(), batch)
+    }
+
+    fn insert(
+        &self,
+        state: &mut State,
+        batch: WriteBatch,
+    ) -> Result<Option<WriteBatch>, EngineError> {
+        state.check()?;
+        if state.size_bytes >= state.size_bytes_max {
+            if self.view.read().sealed.len() >= SEALED_MAX {
+                return Ok(Some(batch));
+            }
+            self.seal(state);
+        }
+        state.size_bytes += batch.writes.iter().map(memtable::size_bytes).sum::<u64>();
+        self.view.read().active.insert(batch);
+        Ok(None)
+    }
+
+    fn seal(&self, state: &mut State) {
+        let mut view = View::clone(&self.view());
+        view.sealed.insert(0, std::mem::take(&mut view.active));
+        *self.view.write() = Arc::new(view);
+        state.sealed += 1;
+        state.begin_memtable(self.memtable_size_bytes);
+        self.changed.notify_all();
+    }
+
+    #[cfg(test)]
+    pub(super) fn seal_now(&self) {
+        self.seal(&mut self.state.lock());
+    }
+
+    /// Waits until everything that was written before the call is in the cut.
+    pub(super) fn flush(&self) -> Result<(), EngineError> {
+        let mut state = self.state.lock();
+        if state.size_bytes > 0 && state.phase == Phase::Running {
+            self.seal(&mut state);
+        }
+        let sealed = state.sealed;
+        state.awaiting_flush += 1;
+        self.changed.notify_all();
+        self.changed.wait_while(&mut state, |state| {
+            state.flushed < sealed && state.phase == Phase::Running
+        });
+        state.awaiting_flush -= 1;
+        state.check()
+    }
+
+    /// Gives readers new tables. These have the rows of the `flushed` oldest sealed memtables.
+    pub(super) fn publish(&self, tables: Each<Arc<Tables>>, flushed: usize) {
+        let mut state = self.state.lock();
+        let mut view = View::clone(&self.view());
+        let kept = view.sealed.len() - flushed;
+        state.old_memtables.extend(view.sealed.drain(kept..));
+        let before = std::mem::replace(&mut view.tables, tables);
+        let replaced =
+            before.into_iter().zip(view.tables.iter()).filter(|(old, new)| !Arc::ptr_eq(old, new));
+        state.old_tables.extend(replaced.map(|(old, _)| old));
+        *self.view.write() = Arc::new(view);
+        state.flushed += flushed as u64;
+        self.changed.notify_all();
+    }
+
+    /// Takes the flushed memtables that no reader has any more.
+    pub(super) fn take_old_memtables(&self) -> Vec<Memtable> {
+        let mut state = self.state.lock();
+        let unused = state.old_memtables.extract_if(.., |old| Arc::strong_count(old) == 1);
+        unused.filter_map(Arc::into_inner).collect()
+    }
+
+    /// Removes the replaced table files that no reader has any more.
+    pub(super) fn free_tables(&self) {
+        let mut state = self.state.lock();
+        let unused: Vec<_> =
+            state.old_tables.extract_if(.., |old| Arc::strong_count(old) == 1).collect();
+        drop((state, unused));
+    }
+
+    /// Waits for `timeout`, or for a change. Returns at once if `is_due`. Returns whether the engine still runs.
+    pub(super) fn rest(&self, timeout: Duration, is_due: impl FnOnce(&View) -> bool) -> bool {
+        let mut state = self.state.lock();
+        if state.phase == Phase::Running && !is_due(&self.view()) {
+            self.changed.wait_for(&mut state, timeout);
+        }
+        state.phase == Phase::Running
+    }
+
+    /// Pauses `work` after a step, unless it is or becomes urgent.
+    pub(super) fn pause_work(&self, work: Work, pause: Duration) -> Urgency {
+        let mut state = self.state.lock();
+        if !pause.is_zero() && self.urgency(&state, work) == Urgency::Low {
+            self.changed.wait_for(&mut state, pause);
+        }
+        self.urgency(&state, work)
+    }
+
+    fn urgency(&self, state: &MutexGuard<'_, State>, work: Work) -> Urgency {
+        let is_urgent = match work {
+            _ if state.phase != Phase::Running => return Urgency::Abort,
+            Work::Flush => {
+                state.awaiting_flush > 0
+                    || state.sealed - state.flushed > 1
+                    || state.size_bytes > state.size_bytes_max / 2
+            }
+            Work::Compaction => {
+                state.awaiting_compaction > 0
+                    || state.is_short
+                    || self.level_0_runs() >= URGENT_RUNS
+            }
+        };
+        if is_urgent { Urgency::High } else { Urgency::Low }
+    }
+
+    pub(super) fn hurry(&self) -> Hurry<'_> {
+        self.state.lock().awaiting_compaction += 1;
+        self.changed.notify_all();
+        Hurry(self)
+    }
+
+    pub(super) fn set_short(&self, is_short: bool) {
+        self.state.lock().is_short = is_short;
+    }
+
+    /// Whether the disk is short of room.
+    pub(super) fn is_short(&self) -> bool {
+        self.state.lock().is_short
+    }
+
+    /// # Errors
+    /// [`EngineError::Poisoned`] once the engine has failed or stops.
+    pub(super) fn check(&self) -> Result<(), EngineError> {
+        self.state.lock().check()
+    }
+
+    /// Refuses all further writes.
+    pub(super) fn fail(&self, problem: &dyn Display) {
+        let mut state = self.state.lock();
+        if state.phase == Phase::Running {
+            state.phase = Phase::Failed;
+            drop(state);
+            self.changed.notify_all();
+            tracing::error!(%problem, "the engine cannot write its files, and refuses writes until restarted");
+        }
+    }
+
+    pub(super) fn stop(&self) {
+        self.state.lock().phase = Phase::Stopping;
+        self.changed.notify_all();
+    }
+}

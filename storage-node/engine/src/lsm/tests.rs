@@ -1,0 +1,279 @@
+use std::fs;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use lsm_tree::AbstractTree as _;
+
+use super::trees::WATERMARK;
+use super::*;
+use crate::each::Each;
+use crate::fixtures::{all_files, copy_of, count, fill, round_in, wait_until, write_round};
+
+fn open_with(directory: &Path, options: &EngineOptions) -> LsmEngine {
+    if !exists(directory).unwrap() {
+        create(directory, empty).unwrap();
+    }
+    LsmEngine::open(directory, options).unwrap()
+}
+
+fn open(directory: &Path) -> LsmEngine {
+    open_with(directory, &EngineOptions::default())
+}
+
+/// Returns an engine without threads, whose background work the test does step by step. It has flushed rounds 1 and 2.
+fn by_hand(directory: &Path) -> LsmEngine {
+    for round in [1, 2] {
+        let engine = open(directory);
+        write_round(&engine, round);
+        engine.persist().unwrap();
+    }
+    let options = EngineOptions::default();
+    let core = Arc::new(Core::new(&options));
+    let trees = Arc::new(Trees::open(directory, &options, &core).unwrap());
+    LsmEngine { core, trees, threads: Vec::new() }
+}
+
+/// Returns the round that a start finds if the process dies now. The recovered engine must then work as any other.
+fn round_after_a_crash(directory: &Path) -> u8 {
+    let copy = copy_of(directory);
+    let engine = open(copy.path());
+    let found = round_in(&engine);
+    write_round(&engine, 9);
+    engine.persist().unwrap();
+    drop(engine);
+    assert_eq!(round_in(&open(copy.path())), 9);
+    found
+}
+
+fn tables_size_bytes(directory: &Path) -> usize {
+    let tables =
+        all_files(directory).into_iter().filter(|(path, _)| path.starts_with("trees/items/tables"));
+    tables.map(|(_, bytes)| bytes.len()).sum()
+}
+
+#[test]
+fn a_crash_at_any_point_of_a_flush_leads_to_one_cut_of_all_trees() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, root) = (by_hand(directory.path()), cut::root(directory.path()));
+    let crash = || round_after_a_crash(directory.path());
+    write_round(&engine, 3);
+    assert_eq!(crash(), 2, "in the memtable");
+    engine.core.seal_now();
+    let mut flushed = flush::write_tables(&engine.core.view(), &engine.trees).unwrap();
+    assert_eq!(crash(), 2, "in tables of no tree");
+    for keyspace in Keyspace::ALL {
+        let mut one = Each::<Vec<_>>::default();
+        std::mem::swap(one.of_mut(keyspace), flushed.tables.of_mut(keyspace));
+        engine.trees.register(&one).unwrap();
+        assert_eq!(crash(), 2, "in the trees up to {keyspace:?}");
+        assert_eq!(round_in(&*engine.flushed().unwrap()), 2);
+    }
+    fs::write(root.join("cut.new"), r#"{"formatVers"#).unwrap();
+    assert_eq!(crash(), 2, "with half of the new cut");
+    cut::record(&root, &Each::new(|keyspace| engine.trees.tree(keyspace).current_version().id()))
+        .unwrap();
+    assert_eq!(crash(), 3, "with the new cut and the old versions");
+    engine.trees.commit(&engine.core, Some(flushed)).unwrap();
+    assert_eq!(crash(), 3, "at the end");
+    assert_eq!((round_in(&engine), round_in(&*engine.flushed().unwrap())), (3, 3));
+}
+
+#[test]
+fn a_compaction_removes_no_file_of_the_cut_before_the_next_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = by_hand(directory.path());
+    let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
+    for _ in 0..2 {
+        engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+        engine.core.free_tables();
+        assert_eq!(round_after_a_crash(directory.path()), 2);
+    }
+    let snapshot = engine.snapshot();
+    engine.trees.commit(&engine.core, None).unwrap();
+    engine.core.free_tables();
+    assert_eq!((round_after_a_crash(directory.path()), round_in(&*snapshot), files()), (2, 2, 3));
+    drop(snapshot);
+    engine.core.free_tables();
+    assert_eq!((round_after_a_crash(directory.path()), files()), (2, 1));
+}
+
+#[test]
+fn an_engine_that_ends_between_a_compaction_and_its_cut_keeps_the_input() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = by_hand(directory.path());
+    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+    drop(engine);
+    assert_eq!(round_after_a_crash(directory.path()), 2);
+}
+
+#[test]
+fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(by_hand(directory.path()));
+    let harms: [fn(&Path); 2] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| fs::write(path, &fs::read(path).unwrap()[..9]).unwrap(),
+    ];
+    let files: Vec<PathBuf> = all_files(directory.path()).into_keys().collect();
+    assert_eq!(
+        files.len(),
+        1 + 4 * 4,
+        "the cut, and for each tree a pointer, a version and two tables"
+    );
+    for (file, harm) in files.iter().flat_map(|file| harms.map(|harm| (file, harm))) {
+        let copy = copy_of(directory.path());
+        harm(&copy.path().join(file));
+        let before = all_files(copy.path());
+        match LsmEngine::open(copy.path(), &EngineOptions::default()) {
+            Ok(engine) => assert!(file.ends_with("current") && round_in(&engine) == 2, "{file:?}"),
+            Err(EngineError::Incomplete { path, .. }) => {
+                let is_cut = path.ends_with("cut-*") && file.to_str().unwrap().contains("cut-");
+                assert!(
+                    (is_cut || path.ends_with(file)) && !file.ends_with("current"),
+                    "{path:?}, {file:?}"
+                );
+                assert!(all_files(copy.path()) == before, "{file:?}");
+            }
+            Err(other) => panic!("{file:?}: {other}"),
+        }
+    }
+}
+
+#[test]
+fn an_old_copy_over_the_engine_loses_nothing_and_an_old_cut_alone_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(by_hand(directory.path()));
+    let (old, engine) = (all_files(directory.path()), open(directory.path()));
+    write_round(&engine, 3);
+    engine.persist().unwrap();
+    drop(engine);
+    let is_cut = |path: &&PathBuf| path.to_str().unwrap().contains("cut-");
+    let (new, only_the_cut) = (all_files(directory.path()), copy_of(directory.path()));
+    for (path, bytes) in &old {
+        fs::write(directory.path().join(path), bytes).unwrap();
+    }
+    assert_eq!(round_after_a_crash(directory.path()), 3);
+
+    let (old_cut, new_cut) = (old.keys().find(is_cut).unwrap(), new.keys().find(is_cut).unwrap());
+    fs::remove_file(only_the_cut.path().join(new_cut)).unwrap();
+    fs::write(only_the_cut.path().join(old_cut), &old[old_cut]).unwrap();
+    let refused = LsmEngine::open(only_the_cut.path(), &EngineOptions::default()).err().unwrap();
+    assert!(refused.to_string().ends_with("engine/trees/cut-* is outdated"), "{refused}");
+}
+
+#[test]
+fn reads_and_writes_go_on_while_every_tree_is_locked_as_for_a_sync() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = by_hand(directory.path());
+    let _locks =
+        Keyspace::ALL.map(|keyspace| engine.trees.tree(keyspace).get_version_history_lock());
+    let _flushing = engine.trees.flushing.lock();
+    assert_eq!(round_in(&engine), 2);
+    write_round(&engine, 3);
+    assert_eq!((round_in(&engine), engine.files().len()), (3, 8));
+}
+
+#[test]
+fn readers_see_whole_batches_through_flushes_and_compactions() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = EngineOptions { memtable_size_bytes_max: 64 << 10, ..EngineOptions::default() };
+    let engine = open_with(directory.path(), &options);
+    write_round(&engine, 1);
+    let first = engine.snapshot();
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (2..=100).for_each(|round| write_round(&engine, round)));
+        let mut seen = 0;
+        while !writer.is_finished() {
+            let round = round_in(&*engine.snapshot());
+            assert!(round >= std::mem::replace(&mut seen, round));
+        }
+    });
+    assert!(round_in(&*engine.flushed().unwrap()) > 50);
+    assert_eq!((round_in(&*first), round_in(&engine)), (1, 100));
+}
+
+#[test]
+fn replicas_flush_after_different_numbers_of_writes() {
+    let writes_until_sealed = |seed| {
+        let core = Core::new(&EngineOptions { seed, ..EngineOptions::default() });
+        let value = Bytes::from(vec![0; 1_000]);
+        let write = |_: &usize| {
+            let mut batch = WriteBatch::new();
+            batch.put(Keyspace::Items, "key", value.clone());
+            core.write(batch).is_ok() && core.view().sealed.is_empty()
+        };
+        (0..).take_while(write).count()
+    };
+    let mut counts = [1, 2, 3].map(writes_until_sealed);
+    counts.sort_unstable();
+    assert!(counts.windows(2).all(|pair| pair[1] - pair[0] > 100), "{counts:?}");
+}
+
+#[test]
+fn memory_is_bounded_while_no_flush_ends() {
+    let core =
+        Core::new(&EngineOptions { memtable_size_bytes_max: 8 << 10, ..EngineOptions::default() });
+    let write = |_: &usize| {
+        let mut batch = WriteBatch::new();
+        batch.put(Keyspace::Items, "key", vec![0; 8 << 10]);
+        core.try_write(batch).unwrap().is_none()
+    };
+    assert_eq!((0..10).take_while(write).count(), 3);
+}
+
+#[test]
+fn a_failed_flush_refuses_writes_and_keeps_the_last_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(by_hand(directory.path()));
+    let (engine, obstacle) = (open(directory.path()), cut::root(directory.path()).join("cut.new"));
+    fs::create_dir(&obstacle).unwrap();
+    write_round(&engine, 3);
+    assert!(engine.persist().is_err());
+    assert!(matches!(engine.write(WriteBatch::new()), Err(EngineError::Poisoned)));
+    assert_eq!((round_in(&engine), round_in(&*engine.flushed().unwrap())), (3, 2));
+    drop(engine);
+    fs::remove_dir(obstacle).unwrap();
+    assert_eq!(round_after_a_crash(directory.path()), 2);
+}
+
+#[test]
+fn deleted_rows_give_their_space_back_once_no_reader_holds_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    fill(&engine, 1, 2_000);
+    engine.persist().unwrap();
+    let held = engine.hold(Keyspace::Items, Unbounded, Unbounded);
+    let mut batch = WriteBatch::new();
+    for row in engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward).skip(10) {
+        batch.delete(Keyspace::Items, row.unwrap().0);
+    }
+    engine.set_short_of_room(true);
+    engine.write(batch).unwrap();
+    wait_until("the compaction", || {
+        engine.files().iter().map(|file| file.size_bytes).sum::<u64>() < 50_000
+    });
+    assert_eq!(held.map(Result::unwrap).count(), 2_000);
+    wait_until("the removal", || {
+        engine.core.free_tables();
+        std::thread::sleep(Duration::from_millis(10));
+        fs::read_dir(cut::root(directory.path()).join("items/tables")).unwrap().count() == 1
+    });
+    assert_eq!(count(&engine, 1), 10);
+}
+
+#[test]
+fn files_of_one_range_go_at_once_and_others_stay_over_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    for prefix in [1, 2] {
+        fill(&engine, prefix, 1_000);
+        engine.persist().unwrap();
+    }
+    engine.drop_files(Keyspace::Items, Included(&[1]), Excluded(&[2])).unwrap();
+    assert_eq!((count(&engine, 1), count(&engine, 2)), (0, 1_000));
+    drop(engine);
+    assert!(tables_size_bytes(directory.path()) < 1_500_000);
+    let engine = open(directory.path());
+    assert_eq!((count(&engine, 1), count(&engine, 2)), (0, 1_000));
+}

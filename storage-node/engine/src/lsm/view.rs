@@ -1,0 +1,165 @@
+//! The memtables and tables that make up the engine at one moment, and how reads merge them.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::memtable::{Memtable, NEWEST};
+use super::tables::Tables;
+use crate::each::Each;
+use crate::{Direction, EngineError, EngineSnapshot, Keyspace, ScanIterator, is_empty_range};
+
+/// A key with its value, or with `None` for a tombstone.
+pub(super) type Row = (Bytes, Option<Bytes>);
+
+/// Rows in the order of a scan, each key once.
+pub(super) type Source = Box<dyn Iterator<Item = Result<Row, EngineError>> + Send>;
+
+/// Only the active memtable changes while a view exists.
+#[derive(Clone, Default)]
+pub(super) struct View {
+    pub(super) active: Arc<Memtable>,
+    /// The memtables that wait for their flush, the newest first.
+    pub(super) sealed: Vec<Arc<Memtable>>,
+    pub(super) tables: Each<Arc<Tables>>,
+}
+
+impl View {
+    /// The value of `key` as of a batch of the active memtable.
+    pub(super) fn get(
+        &self,
+        keyspace: Keyspace,
+        key: &[u8],
+        batch: u64,
+    ) -> Result<Option<Bytes>, EngineError> {
+        let in_sealed = || self.sealed.iter().find_map(|sealed| sealed.get(keyspace, key, NEWEST));
+        match self.active.get(keyspace, key, batch).or_else(in_sealed) {
+            Some(found) => Ok(found),
+            None => self.tables.of(keyspace).get(key),
+        }
+    }
+
+    /// The state to which a crash would lead.
+    pub(super) fn without_memtables(&self) -> Self {
+        Self { tables: self.tables.clone(), ..Self::default() }
+    }
+
+    /// The rows of the sealed memtables, with tombstones, in ascending order.
+    pub(super) fn sealed_rows(
+        &self,
+        keyspace: Keyspace,
+    ) -> impl Iterator<Item = Result<Row, EngineError>> {
+        let all = (Bound::Unbounded, Bound::Unbounded);
+        let source = |sealed| memtable_source(sealed, keyspace, &all, Direction::Forward, NEWEST);
+        Merged::new(self.sealed.iter().map(source), Direction::Forward)
+    }
+}
+
+fn memtable_source(
+    memtable: &Arc<Memtable>,
+    keyspace: Keyspace,
+    bounds: &(Bound<Bytes>, Bound<Bytes>),
+    direction: Direction,
+    batch: u64,
+) -> Source {
+    Box::new(Arc::clone(memtable).rows(keyspace, bounds.clone(), direction, batch).map(Ok))
+}
+
+/// A view, up to one batch of its active memtable.
+pub(super) struct Snapshot {
+    view: Arc<View>,
+    batch: u64,
+}
+
+impl Snapshot {
+    pub(super) fn of(view: Arc<View>) -> Self {
+        Self { batch: view.active.observe(), view }
+    }
+
+    /// Returns a scan that outlives the snapshot. It keeps the memtables, and the tables of its own keyspace.
+    pub(super) fn rows(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'static> {
+        if is_empty_range(lower, upper) {
+            return Box::new(std::iter::empty());
+        }
+        let View { active, sealed, tables } = &*self.view;
+        let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
+        let memtables =
+            [(active, self.batch)].into_iter().chain(sealed.iter().map(|it| (it, NEWEST)));
+        let sources = memtables
+            .map(|(memtable, batch)| memtable_source(memtable, keyspace, &bounds, direction, batch))
+            .chain(tables.of(keyspace).sources(&bounds, direction));
+        Box::new(Merged::new(sources, direction).filter_map(|row| match row {
+            Ok((key, value)) => Some(Ok((key, value?))),
+            Err(error) => Some(Err(error)),
+        }))
+    }
+}
+
+impl EngineSnapshot for Snapshot {
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.view.get(keyspace, key, self.batch)
+    }
+
+    fn scan(
+        &self,
+        keyspace: Keyspace,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> ScanIterator<'_> {
+        self.rows(keyspace, lower, upper, direction)
+    }
+}
+
+/// Merges sources, of which the earlier ones are newer. It ends with the first error, because older rows would show otherwise.
+struct Merged {
+    /// Each source that has not ended, and its next row if that has been read.
+    sources: Vec<(Source, Option<Row>)>,
+    direction: Direction,
+}
+
+impl Merged {
+    fn new(sources: impl Iterator<Item = Source>, direction: Direction) -> Self {
+        Self { sources: sources.map(|source| (source, None)).collect(), direction }
+    }
+
+    fn read_heads(&mut self) -> Result<(), EngineError> {
+        for (source, head) in self.sources.iter_mut().filter(|(_, head)| head.is_none()) {
+            *head = source.next().transpose()?;
+        }
+        self.sources.retain(|(_, head)| head.is_some());
+        Ok(())
+    }
+}
+
+impl Iterator for Merged {
+    type Item = Result<Row, EngineError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Err(error) = self.read_heads() {
+            self.sources.clear();
+            return Some(Err(error));
+        }
+        let keys = self
+            .sources
+            .iter()
+            .enumerate()
+            .filter_map(|(at, (_, head))| Some((at, &head.as_ref()?.0)));
+        // Of equal keys, `min_by` returns the first.
+        let (first, _) = match self.direction {
+            Direction::Forward => keys.min_by(|one, other| one.1.cmp(other.1)),
+            Direction::Backward => keys.min_by(|one, other| other.1.cmp(one.1)),
+        }?;
+        let mut heads = self.sources.iter_mut().skip(first).map(|(_, head)| head);
+        let row = heads.next()?.take()?;
+        heads.for_each(|head| drop(head.take_if(|(key, _)| *key == row.0)));
+        Some(Ok(row))
+    }
+}
