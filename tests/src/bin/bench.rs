@@ -16,8 +16,12 @@ mod backup;
 mod cache;
 #[path = "bench/comparison.rs"]
 mod comparison;
+#[path = "bench/counts.rs"]
+mod counts;
 #[path = "bench/deletion.rs"]
 mod deletion;
+#[path = "bench/floor.rs"]
+mod floor;
 #[path = "bench/insights.rs"]
 mod insights;
 #[path = "bench/latency.rs"]
@@ -34,6 +38,8 @@ mod scale;
 mod servers;
 #[path = "bench/sides.rs"]
 mod sides;
+#[path = "bench/steady.rs"]
+mod steady;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -98,6 +104,12 @@ pub(crate) struct Options {
     /// Instead of all rows, compares Stator with this etcd program and with Redis.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out"])]
     etcd: Option<PathBuf>,
+    /// Adds rows for this program, which does the least that a replicated write must do.
+    #[arg(long, requires = "etcd")]
+    floor: Option<PathBuf>,
+    /// With `--etcd`, compares the latency at a fixed rate of new items instead, for `--seconds` on each side.
+    #[arg(long, requires = "etcd", conflicts_with_all = ["only", "floor", "baseline_dir"])]
+    steady: bool,
     /// Adds rows for three nodes of the build in this folder.
     #[arg(long, requires = "etcd")]
     baseline_dir: Option<PathBuf>,
@@ -186,7 +198,8 @@ fn main() -> Result<()> {
     let options = Options::parse();
     let runtime = Runtime::new().context("no runtime")?;
     if let Some(etcd) = &options.etcd {
-        return comparison::run(&runtime, &options, etcd);
+        let run = if options.steady { steady::run } else { comparison::run };
+        return run(&runtime, &options, etcd);
     }
     if let Some(items) = options.latency {
         return latency::run(&runtime, &options, items);
@@ -340,7 +353,11 @@ fn rows(servers: &Servers) -> Vec<Row> {
                     "ExpressionAttributeValues": {":pk": {"S": "ten"}},
                 })
             };
-            add("PutItem", requests(endpoint, "PutItem", put), endpoint.metrics.clone());
+            add(
+                "PutItem",
+                requests(endpoint, "PutItem", put),
+                endpoint.metrics.clone().filter(|_| !endpoint.cache),
+            );
             add("GetItem", requests(endpoint, "GetItem", get), None);
             if !endpoint.cache {
                 let requests = requests(endpoint, "GetItem", strong);

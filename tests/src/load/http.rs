@@ -14,8 +14,14 @@ use crate::client::{Key, signed_parts};
 pub fn request(endpoint: &str, key: Option<&Key>, operation: &str, body: &Value) -> Result<Bytes> {
     let body = body.to_string();
     let parts = signed_parts(endpoint, key, operation, body.as_bytes())?;
+    Ok(serialised(&parts.headers, &body))
+}
+
+/// A POST to `/` with these headers and the length of the body.
+#[must_use]
+pub fn serialised(headers: &http::HeaderMap, body: &str) -> Bytes {
     let mut bytes = b"POST / HTTP/1.1\r\n".to_vec();
-    for (name, value) in &parts.headers {
+    for (name, value) in headers {
         bytes.extend_from_slice(name.as_str().as_bytes());
         bytes.extend_from_slice(b": ");
         bytes.extend_from_slice(value.as_bytes());
@@ -23,7 +29,7 @@ pub fn request(endpoint: &str, key: Option<&Key>, operation: &str, body: &Value)
     }
     bytes.extend_from_slice(format!("content-length: {}\r\n\r\n", body.len()).as_bytes());
     bytes.extend_from_slice(body.as_bytes());
-    Ok(bytes.into())
+    bytes.into()
 }
 
 /// Status 200 is a success. Answers must have a Content-Length, as all of ours do.
@@ -43,6 +49,21 @@ pub fn parse(buffer: &[u8]) -> Option<Parsed> {
 pub fn parse_item(buffer: &[u8]) -> Option<Parsed> {
     let Parsed { length, success } = parse(buffer)?;
     Some(Parsed { length, success: success && !buffer.get(..length)?.ends_with(b"{}") })
+}
+
+/// As [`parse`], but the answer of BatchWriteItem with unprocessed items is no success.
+#[must_use]
+pub fn parse_batch(buffer: &[u8]) -> Option<Parsed> {
+    let Parsed { length, success } = parse(buffer)?;
+    Some(Parsed { length, success: success && buffer.get(..length)?.ends_with(b"{}}") })
+}
+
+/// As [`parse`], but only a `ValidationException` is a success.
+#[must_use]
+pub fn parse_invalid(buffer: &[u8]) -> Option<Parsed> {
+    let length = parse(buffer)?.length;
+    let answer = std::str::from_utf8(buffer.get(..length)?).unwrap_or_default();
+    Some(Parsed { length, success: answer.contains("#ValidationException") })
 }
 
 fn content_length(line: &str) -> Option<usize> {

@@ -29,7 +29,8 @@ fn a_single_package_gets_the_features_of_the_whole_workspace() {
     let single = crates(&["--package=stator-features"]);
     assert!(single.len() > 100, "only {} crates", single.len());
     // No other package depends on these.
-    let tools = ["xtask ", "stator-packaging ", "stator-storage-node-sim "];
+    let tools =
+        ["xtask ", "stator-packaging ", "stator-storage-node-layers ", "stator-storage-node-sim "];
     let is_tool = |line: &&String| tools.iter().any(|tool| line.starts_with(tool));
     let different: Vec<_> = whole.difference(&single).filter(|line| !is_tool(line)).collect();
     assert!(

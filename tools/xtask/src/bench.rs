@@ -18,8 +18,8 @@ const PAGE: &str = "docs/internals/benchmarks.md";
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency`.
-    #[arg(long, default_value = "3", default_value_if("subject", "latency", "600"))]
+    /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency` and for each side of `steady`.
+    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -42,6 +42,9 @@ pub(crate) struct Options {
     /// For `latency`, the arrival rate in percent of the full rate.
     #[arg(long, default_value = "50")]
     load_percent: String,
+    /// For `etcd`, a program that does the least that a replicated write must do. Processor times are also given as multiples of its.
+    #[arg(long, value_name = "PROGRAM")]
+    floor: Option<PathBuf>,
     /// Measure the programs as they are shipped, with optimisation of the whole program. Their build takes far longer.
     #[arg(long)]
     release: bool,
@@ -76,11 +79,17 @@ enum Subject {
     Etcd,
     /// Percentiles at a fixed rate, through a backup and a split.
     Latency,
+    /// Percentiles beside etcd at a fixed rate of new items, and with backups and splits.
+    Steady,
+    /// The engine and replication, each alone. `etcd` has the row `parse` for HTTP alone.
+    Layers,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     let has_rows = matches!(options.subject, None | Some(Subject::Etcd));
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
+    let is_etcd = matches!(options.subject, Some(Subject::Etcd));
+    ensure!(is_etcd || options.floor.is_none(), "only the subject etcd takes --floor");
     build(options.profile())?;
     if options.build_only {
         return Ok(());
@@ -102,11 +111,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         &options.rounds,
     ]);
     bench.args(options.only.iter().flat_map(|only| ["--only", only]));
+    if let Some(floor) = &options.floor {
+        bench.arg("--floor").arg(floor);
+    }
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
+        (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => {
             bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])
+        }
+        (None, Some(Subject::Layers)) => {
+            return run_command(Command::new(bin.join("layers")).arg(&options.seconds));
         }
         (None, Some(Subject::Regions)) => return regions(options),
         (None, Some(Subject::Trigger)) => {
@@ -195,10 +211,12 @@ fn build(profile: &str) -> Result<()> {
         "--features=stator-dax-proxy/kubernetes",
         "--package=stator-storage-node",
         "--package=stator-dax-proxy",
+        "--package=stator-storage-node-layers",
         "--package=stator-tests",
         "--bin=storage-node",
         "--bin=dax-proxy",
         "--bin=bench",
+        "--bin=layers",
     ]))?;
     dependency_cache::save(profile)
 }

@@ -21,6 +21,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// Equal shares of several kinds of request, spread over all nodes.
 pub(crate) struct Arrivals<'a> {
     pub(crate) nodes: &'a [Endpoint],
+    /// What each connection sends first.
+    pub(crate) opening: &'a [u8],
     /// One for each kind.
     pub(crate) parsers: &'a [Parser],
     /// Makes a request of the kind with this position.
@@ -57,7 +59,7 @@ impl Arrivals<'_> {
         for node in self.nodes {
             for (kind, parser) in self.parsers.iter().enumerate() {
                 let (sender, receiver) = mpsc::channel(capacity);
-                let pool = (0..POOL).map(|_| Connection::open(node.address, &[], *parser));
+                let pool = (0..POOL).map(|_| Connection::open(node.address, self.opening, *parser));
                 pools.push((kind, receiver, runtime.block_on(try_join_all(pool))?));
                 queues.push((kind, node, sender));
             }

@@ -9,24 +9,29 @@ use anyhow::{Context as _, Result, ensure};
 use stator_tests::load::Load;
 use tokio::runtime::Runtime;
 
+use crate::counts::{self, Counts};
 use crate::sides::{Deployment, Operation, Side};
 use crate::{Options, machine, median};
 
 /// Each side runs the cases in this order. Reads come before writes, which leave background work behind.
-const CASES: [Case; 9] = [
+const CASES: [Case; 11] = [
     Case::Idle,
     Case::Busy(Operation::Get, 32),
+    Case::Busy(Operation::Parse, 32),
     Case::Lone(Operation::StrongRead),
     Case::Busy(Operation::StrongRead, 32),
     Case::Lone(Operation::Write),
     WRITES,
     Case::Busy(Operation::Transaction, 32),
     Case::Busy(Operation::Write, 256),
+    Case::Busy(Operation::Batch, 32),
     Case::Busy(Operation::NativeGet, 32),
 ];
 const WRITES: Case = Case::Busy(Operation::Write, 32);
 /// Linux counts processor time in steps of 10 ms, so an idle row is measured this many times as long as others.
 const IDLE_FACTOR: u32 = 3;
+/// Counts are taken once, in a pass of their own, because counting system calls slows the servers.
+const COUNT_FOR: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
@@ -40,6 +45,7 @@ struct Row {
     case: Case,
     side: Side,
     rounds: Vec<Sample>,
+    counts: Option<Counts>,
 }
 
 struct Sample {
@@ -52,9 +58,15 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
     let mut rows: Vec<_> = CASES
         .into_iter()
         .flat_map(|case| {
-            case.sides().iter().map(move |&side| Row { case, side, rounds: Vec::new() })
+            case.sides().iter().map(move |&side| Row {
+                case,
+                side,
+                rounds: Vec::new(),
+                counts: None,
+            })
         })
         .filter(|row| row.side != Side::Baseline || options.baseline_dir.is_some())
+        .filter(|row| row.side != Side::Floor || options.floor.is_some())
         .filter(|row| options.selects(&row.name()))
         .collect();
     ensure!(!rows.is_empty(), "no row matches; a row has a name such as `write x32, plain`");
@@ -72,46 +84,73 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
                 eprintln!("round {round}: {}; processes {:?}", row.name(), deployment.processes);
                 let sample = row.case.measure(&mut deployment, options.seconds);
                 row.rounds.push(sample.with_context(|| row.name())?);
+                if round == 1 {
+                    row.counts = row.case.count(runtime, &mut deployment)?;
+                }
             }
         }
         sides.reverse();
     }
     rows.retain(|row| !row.rounds.is_empty());
     report(&rows, options);
-    Ok(())
+    report_counts(&rows)
 }
 
 impl Case {
     fn sides(self) -> &'static [Side] {
-        use Side::{Baseline, Cache, Etcd, Guarded, Plain, Redis, Single, Tls};
+        use Side::{Baseline, Cache, Etcd, Floor, Full, Guarded, Plain, Redis, Single, Tls};
         match self {
             Self::Busy(Operation::Get, _) => &[Redis, Single],
+            Self::Busy(Operation::Parse, _) => &[Single],
             Self::Busy(Operation::NativeGet, _) => &[Cache],
             Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
-            WRITES => &[Etcd, Plain, Baseline, Tls, Guarded, Single],
-            _ => &[Etcd, Plain, Baseline, Tls, Guarded],
+            Self::Busy(Operation::Batch, _) => &[Plain, Baseline],
+            WRITES => &[Etcd, Floor, Plain, Baseline, Tls, Guarded, Full, Single],
+            Self::Idle => &[Etcd, Plain, Baseline, Tls, Guarded],
+            _ => &[Etcd, Floor, Plain, Baseline, Tls, Guarded],
         }
     }
 
-    fn measure(self, deployment: &mut Deployment, duration: Duration) -> Result<Sample> {
-        let nodes = u32::try_from(deployment.nodes())?;
-        let runs = match self {
-            Self::Idle => {
-                std::thread::sleep(duration);
-                let before = deployment.processor_time()?;
-                std::thread::sleep(duration * IDLE_FACTOR);
-                let used = (deployment.processor_time()? - before) / nodes;
-                let figure = 100.0 * used.div_duration_f64(duration * IDLE_FACTOR);
-                return Ok(Sample { figure, processor_us: None });
-            }
+    fn weight(self) -> u32 {
+        match self {
+            Self::Busy(operation, _) | Self::Lone(operation) => operation.weight(),
+            Self::Idle => 1,
+        }
+    }
+
+    /// The loads of this case. Those of one inner list run together.
+    fn runs(self, deployment: &mut Deployment, duration: Duration) -> Result<Vec<Vec<Load>>> {
+        Ok(match self {
+            Self::Idle => Vec::new(),
             Self::Lone(operation) => {
-                let loads = deployment.loads(operation, deployment.nodes(), duration / nodes)?;
+                let nodes = deployment.nodes();
+                let loads = deployment.loads(operation, nodes, duration / u32::try_from(nodes)?)?;
                 loads.into_iter().map(|load| vec![load]).collect()
             }
             Self::Busy(operation, connections) => {
                 vec![deployment.loads(operation, connections, duration)?]
             }
-        };
+        })
+    }
+
+    fn count(self, runtime: &Runtime, deployment: &mut Deployment) -> Result<Option<Counts>> {
+        let runs = self.runs(deployment, COUNT_FOR)?;
+        let answers = |loads| Ok(Load::run_together(loads)?.answers * u64::from(self.weight()));
+        let count = || deployment.counted().during(runtime, || runs.into_iter().map(answers).sum());
+        (self != Self::Idle).then(count).transpose()
+    }
+
+    fn measure(self, deployment: &mut Deployment, duration: Duration) -> Result<Sample> {
+        let nodes = u32::try_from(deployment.nodes())?;
+        if self == Self::Idle {
+            std::thread::sleep(duration);
+            let before = deployment.processor_time()?;
+            std::thread::sleep(duration * IDLE_FACTOR);
+            let used = (deployment.processor_time()? - before) / nodes;
+            let figure = 100.0 * used.div_duration_f64(duration * IDLE_FACTOR);
+            return Ok(Sample { figure, processor_us: None });
+        }
+        let runs = self.runs(deployment, duration)?;
         let (before, mut answers, mut figure) = (deployment.processor_time()?, 0, 0.0);
         for loads in runs {
             let measured = Load::run_together(loads)?;
@@ -122,12 +161,12 @@ impl Case {
                 measured.first_failure
             );
             ensure!(measured.successes > 0, "no request was measured; raise --seconds");
-            answers += measured.answers;
+            answers += measured.answers * u64::from(self.weight());
             figure += match self {
                 Self::Lone(_) => {
                     measured.latency.value_at_quantile(0.5) as f64 / 1e3 / f64::from(nodes)
                 }
-                _ => measured.rate,
+                _ => measured.rate * f64::from(self.weight()),
             };
         }
         let used = deployment.processor_time()? - before;
@@ -153,16 +192,33 @@ impl Row {
 
     fn ratio(&self, rows: &[Self]) -> Option<String> {
         let reference = match (self.case, self.side) {
-            (Case::Idle, _) | (_, Side::Etcd | Side::Redis) | (WRITES, Side::Single) => {
+            (Case::Idle, _)
+            | (_, Side::Etcd | Side::Redis | Side::Floor)
+            | (WRITES, Side::Single) => {
                 return None;
             }
             (_, Side::Single | Side::Cache) => (Case::Busy(Operation::Get, 32), Side::Redis),
-            (Case::Busy(Operation::Transaction, _), side) => (WRITES, side),
+            (Case::Busy(Operation::Transaction | Operation::Batch, _), side) => (WRITES, side),
             (case, _) => (case, Side::Etcd),
         };
         let other = rows.iter().find(|row| (row.case, row.side) == reference)?;
         let ratio = median(self.figures().zip(other.figures()).map(|(own, other)| own / other));
         Some(format!("{ratio:.2} to {}", other.name()))
+    }
+
+    fn processor_us(&self) -> impl Iterator<Item = f64> {
+        self.rounds.iter().filter_map(|sample| sample.processor_us)
+    }
+
+    /// The processor time in brackets, as a multiple of the floor's. An item of a batch is compared with the floor's write.
+    fn to_the_floor(&self, rows: &[Self]) -> Option<String> {
+        let case = if let Case::Busy(Operation::Batch, _) = self.case { WRITES } else { self.case };
+        let floor = rows
+            .iter()
+            .find(|row| (row.case, row.side) == (case, Side::Floor) && self.side != Side::Floor)?;
+        let ratio =
+            median(self.processor_us().zip(floor.processor_us()).map(|(own, floor)| own / floor));
+        Some(format!(" ({ratio:.2} floors)"))
     }
 }
 
@@ -172,7 +228,9 @@ fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
          Medians of {rounds} rounds of {seconds:?}, with the range in brackets, on {}.\n\
          Values have 1 KB. Requests to Stator are signed. x32 means 32 connections, spread over all nodes.\n\
          etcd, plain, TLS and guarded have three nodes. TLS is between nodes, and guarded adds ten policies and encryption.\n\
-         A lone row asks each node in turn, and shows the mean of their medians. A transaction has two puts and no token.\n\n\
+         A lone row asks each node in turn, and shows the mean of their medians. A transaction has two puts and no token.\n\
+         A parsed request is a PutItem that its validation refuses.\n\
+         A batch has 25 items of 100 bytes. Full has three nodes, and a table with a global index, a stream and recovery.\n\n\
          | row | figure | servers' processor us per request | ratio |\n|---|---|---|---|",
         machine::describe()
     );
@@ -182,15 +240,34 @@ fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
             Case::Lone(_) => ("us", 0),
             Case::Busy(..) => ("per s", 0),
         };
-        let processor_us = median(row.rounds.iter().filter_map(|sample| sample.processor_us));
+        let processor_us = median(row.processor_us());
+        let floors = row.to_the_floor(rows).unwrap_or_default();
         println!(
             "| {} | {:.digits$} {unit} [{:.digits$}–{:.digits$}] | {} | {} |",
             row.name(),
             median(row.figures()),
             row.figures().fold(f64::INFINITY, f64::min),
             row.figures().fold(0.0, f64::max),
-            if row.case == Case::Idle { String::new() } else { format!("{processor_us:.1}") },
+            if row.case == Case::Idle {
+                String::new()
+            } else {
+                format!("{processor_us:.1}{floors}")
+            },
             row.ratio(rows).unwrap_or_default(),
         );
     }
+}
+
+fn report_counts(rows: &[Row]) -> Result<()> {
+    println!(
+        "\nThe work of all servers for one request. A message is a call between two nodes, with its answer.\n\n\
+         | row | {} |\n|---|---|---|---|---|---|---|",
+        counts::COLUMNS
+    );
+    for row in rows {
+        if let Some(counts) = &row.counts {
+            println!("| {} |{}", row.name(), counts.cells()?);
+        }
+    }
+    Ok(())
 }

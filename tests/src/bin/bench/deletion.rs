@@ -63,7 +63,7 @@ pub(crate) fn run(runtime: &Runtime, bin: &Path, items: u64, duration: Duration)
     let servers = runtime.block_on(Servers::start_single(bin, folder.path()))?;
     let endpoint = servers.all().first().context("no node")?;
     let volume = folder.path().join(format!("serve-{}", endpoint.address.port()));
-    let files = volume.join("engine/keyspaces");
+    let files = volume.join("engine/trees");
     runtime.block_on(load(endpoint, OTHER, OTHER_ITEMS, item))?;
     let mut deletions = Vec::new();
     for items in [items / 10, items] {

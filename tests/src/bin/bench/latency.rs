@@ -32,6 +32,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
     runtime.block_on(scale::load(&nodes[0], TABLE, items, item))?;
     let arrivals = Arrivals {
         nodes: &nodes,
+        opening: &[],
         parsers: &[http::parse, http::parse_item, http::parse_item],
         request: &|kind, node| request(kind, node, items),
     };
@@ -87,13 +88,13 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
     Ok(())
 }
 
-fn wait(duration: Duration) -> Result<()> {
+pub(crate) fn wait(duration: Duration) -> Result<()> {
     std::thread::sleep(duration);
     Ok(())
 }
 
 /// The value is random, so that compression does not fit the table into the engine's cache.
-fn item(number: u64) -> Value {
+pub(crate) fn item(number: u64) -> Value {
     let (mut item, random) = (scale::key(number), RandomState::new());
     let bytes = (0..120).flat_map(|word| random.hash_one(word).to_le_bytes());
     let value: String = bytes.map(|byte| char::from(b'a' + byte % 26)).collect();
@@ -113,7 +114,7 @@ fn request(kind: usize, node: &Endpoint, items: u64) -> Result<Bytes> {
 }
 
 /// Asks for more partitions with `WarmThroughput`, and waits for the first split.
-async fn split(node: &Endpoint) -> Result<()> {
+pub(crate) async fn split(node: &Endpoint) -> Result<()> {
     let admin = Client::new(node.admin.as_ref().context("no admin API")?, node.key.clone());
     let path = format!("/v1/tables/{TABLE}/partitions");
     let count = async || {
@@ -132,7 +133,7 @@ async fn split(node: &Endpoint) -> Result<()> {
     Ok(())
 }
 
-fn print_row(name: &str, outcome: &Outcome) {
+pub(crate) fn print_row(name: &str, outcome: &Outcome) {
     print!("| {name} | {:.1} | {:.0} | {} |", outcome.seconds, outcome.rate(), outcome.failures);
     for latency in &outcome.latencies {
         let ms = |quantile| latency.value_at_quantile(quantile) as f64 / 1e3;

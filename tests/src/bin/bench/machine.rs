@@ -102,6 +102,26 @@ pub(crate) fn processor_time(process: u32) -> Result<Duration> {
     Ok(TICK * ticks)
 }
 
+/// How often the threads that a process has now have left a processor.
+pub(crate) fn context_switches(process: u32) -> Result<u64> {
+    let mut switches = 0;
+    for thread in
+        std::fs::read_dir(format!("/proc/{process}/task")).context("the process is gone")?
+    {
+        let status = std::fs::read_to_string(thread?.path().join("status")).unwrap_or_default();
+        let counts = status.lines().filter_map(|line| line.split_once("ctxt_switches:"));
+        switches += counts.filter_map(|(_, count)| count.trim().parse::<u64>().ok()).sum::<u64>();
+    }
+    Ok(switches)
+}
+
+/// The time, summed over all processors, for which a hypervisor has run something else since the machine started.
+pub(crate) fn stolen_time() -> Result<Duration> {
+    let stat = std::fs::read_to_string("/proc/stat")?;
+    let ticks: u64 = stat.split_ascii_whitespace().nth(8).context("no steal time")?.parse()?;
+    Ok(Duration::from_millis(10 * ticks))
+}
+
 /// Processors, memory and kernel.
 pub(crate) fn describe() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();

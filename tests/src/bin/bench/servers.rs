@@ -14,6 +14,7 @@ use stator_tests::client::{Client, Key, get};
 use stator_tests::node_processes::root_key;
 
 use crate::access::{GUARDED, user_with_ten_policies};
+use crate::floor::PEER_PORT_OFFSET;
 use crate::network::{ONE_WAY, far};
 
 // The labels of the deployments, which end the names of their rows.
@@ -260,6 +261,25 @@ impl Servers {
         Ok(members)
     }
 
+    /// Three nodes of the program that [`crate::floor`] describes.
+    pub(crate) async fn floor(&self, program: &Path) -> Result<Vec<Endpoint>> {
+        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        let fits = |first: &u16| (*first..first + PEER_PORT_OFFSET + 3).all(is_free);
+        let first = (20_000..30_000).step_by(20).find(fits).context("no free ports")?;
+        let mut nodes = Vec::new();
+        for index in 0..3 {
+            let folder = self.folder.join(format!("floor-{index}"));
+            std::fs::create_dir(&folder)?;
+            let mut command = Command::new(program);
+            command.args([&index.to_string(), "3"]).arg(folder).arg(first.to_string());
+            nodes.push(Endpoint::new("floor", first + index, self.spawn(&mut command)?));
+        }
+        for node in &nodes {
+            listening(node.address).await?;
+        }
+        Ok(nodes)
+    }
+
     pub(crate) fn master_key_flag(&self) -> Result<String> {
         let file = self.folder.join("master.key");
         std::fs::write(&file, (0..32).map(|byte| format!("{:02x}", byte * 7)).collect::<String>())?;
@@ -373,7 +393,8 @@ impl Servers {
                 .env("AWS_ACCESS_KEY_ID", root_key().id)
                 .env("AWS_SECRET_ACCESS_KEY", root_key().secret),
         )?;
-        let mut endpoint = self.endpoint(label, *listen, None, Some(root_key()), process).await?;
+        let mut endpoint =
+            self.endpoint(label, *listen, Some(*ops), Some(root_key()), process).await?;
         endpoint.cache = true;
         Ok(endpoint)
     }

@@ -7,22 +7,29 @@ use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use serde_json::json;
+use stator_tests::client::Client;
 use stator_tests::load::{Connection, Load, Parser, dax, etcd, http, resp};
 use stator_tests::node_processes::root_key;
 use tempfile::TempDir;
 
 use crate::access::user_with_ten_policies;
+use crate::counts::Counted;
 use crate::servers::{Endpoint, START_LIMIT, Servers, table};
-use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, machine};
+use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, floor, machine};
 
 const KEYS: usize = CONNECTIONS_MAX * KEYS_EACH;
+const BATCH_ITEMS: u32 = 25;
+const BATCH_VALUE_BYTES: usize = 80;
 
 /// In the order of their turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Baseline,
+    Floor,
     Plain,
     Etcd,
+    /// The table has a global index, a stream and point-in-time recovery.
+    Full,
     Tls,
     Guarded,
     Single,
@@ -37,6 +44,10 @@ pub(crate) enum Operation {
     Get,
     NativeGet,
     Transaction,
+    /// A BatchWriteItem of [`BATCH_ITEMS`] small items.
+    Batch,
+    /// A PutItem that is verified and parsed, and then refused for a wrong parameter.
+    Parse,
 }
 
 pub(crate) struct Deployment {
@@ -53,6 +64,8 @@ impl Side {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Baseline => "baseline",
+            Self::Floor => "floor",
+            Self::Full => "full",
             Self::Plain => "plain",
             Self::Etcd => "etcd",
             Self::Tls => "TLS",
@@ -72,7 +85,14 @@ impl Operation {
             Self::Get => "get",
             Self::NativeGet => "native get",
             Self::Transaction => "transaction",
+            Self::Batch => "batch item",
+            Self::Parse => "parse",
         }
+    }
+
+    /// How often one request counts.
+    pub(crate) fn weight(self) -> u32 {
+        if self == Self::Batch { BATCH_ITEMS } else { 1 }
     }
 }
 
@@ -84,6 +104,14 @@ impl Deployment {
         let (mut servers, label) = (Servers::none(bin, folder.path())?, side.name());
         let mut endpoints = match side {
             Side::Etcd => servers.etcd(etcd).await?,
+            Side::Floor => servers.floor(options.floor.as_ref().context("no --floor")?).await?,
+            Side::Full => {
+                let store = folder.path().join("backups");
+                std::fs::create_dir(&store)?;
+                servers
+                    .nodes(label, 3, &[&format!("--backup-store=file://{}", store.display())], None)
+                    .await?
+            }
             Side::Redis => Vec::from_iter(servers.start_redis().await?),
             Side::Cache if !bin.join("dax-proxy").exists() => Vec::new(),
             Side::Single | Side::Cache => servers.nodes(label, 1, &[], None).await?,
@@ -96,8 +124,8 @@ impl Deployment {
             }
         };
         let Some(admin) = endpoints.first().map(Endpoint::client) else { return Ok(None) };
-        if !matches!(side, Side::Etcd | Side::Redis) {
-            admin.call_until_ok("CreateTable", &table("bench"), START_LIMIT).await?;
+        if !matches!(side, Side::Etcd | Side::Redis | Side::Floor) {
+            create_table(&admin, side).await?;
             let key = if side == Side::Guarded {
                 user_with_ten_policies(&admin).await?
             } else {
@@ -131,6 +159,11 @@ impl Deployment {
         self.processes.iter().copied().map(machine::processor_time).sum()
     }
 
+    pub(crate) fn counted(&self) -> Counted<'_> {
+        let pages = self.endpoints.iter().filter_map(|endpoint| endpoint.metrics.as_deref());
+        Counted { processes: &self.processes, pages: pages.collect() }
+    }
+
     /// A load for each connection. It has keys of its own, and alternates between two values for each.
     pub(crate) fn loads(
         &mut self,
@@ -144,6 +177,8 @@ impl Deployment {
             (Side::Redis, _) => (Bytes::new(), resp::parse),
             (_, Operation::NativeGet) => (dax::opening(&root_key(), "us-east-1"), dax::parse),
             (_, Operation::Get | Operation::StrongRead) => (Bytes::new(), http::parse_item),
+            (_, Operation::Parse) => (Bytes::new(), http::parse_invalid),
+            (_, Operation::Batch) => (Bytes::new(), http::parse_batch),
             (_, Operation::Write | Operation::Transaction) => (Bytes::new(), http::parse),
         };
         let keys = KEYS_EACH.min(KEYS / connections);
@@ -163,7 +198,10 @@ impl Deployment {
         let name = format!("key-{number:04}");
         let value = format!("{:08}{}", self.serial, "x".repeat(VALUE_BYTES - 68));
         let put = |name: &str| {
-            let item = json!({"pk": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}});
+            let mut item = json!({"pk": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}});
+            if self.side == Side::Full {
+                item["owner"] = json!({"S": name});
+            }
             json!({"TableName": "bench", "Item": item})
         };
         let (target, body) = match (self.side, operation) {
@@ -171,8 +209,29 @@ impl Deployment {
             (Side::Etcd, _) => return Ok(etcd::range(&name)),
             (Side::Redis, Operation::Write) => return Ok(resp::set(&name, value.as_bytes())),
             (Side::Redis, _) => return Ok(resp::get(&name)),
+            (Side::Floor, Operation::Write) => {
+                let item = json!({"p": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}});
+                return floor::request("PutItem", &json!({"TableName": "bench", "Item": item}));
+            }
+            (Side::Floor, _) => {
+                let get = json!({"TableName": "bench", "Key": {"p": {"S": name}}, "ConsistentRead": true});
+                return floor::request("GetItem", &get);
+            }
+            (_, Operation::Batch) => {
+                let put = |at| {
+                    let (name, value) = (format!("{name}-{at}"), value.get(..BATCH_VALUE_BYTES));
+                    json!({"PutRequest": {"Item": {"pk": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}}}})
+                };
+                let puts: Vec<_> = (0..BATCH_ITEMS).map(put).collect();
+                ("BatchWriteItem", json!({"RequestItems": {"bench": puts}}))
+            }
             (_, Operation::NativeGet) => return Ok(dax::get("bench", &name, "0")),
             (_, Operation::Write) => ("PutItem", put(&name)),
+            (_, Operation::Parse) => {
+                let mut put = put(&name);
+                put["ReturnValues"] = json!("WRONG");
+                ("PutItem", put)
+            }
             (_, Operation::Transaction) => {
                 let puts = json!([{"Put": put(&name)}, {"Put": put(&format!("{name}-second"))}]);
                 ("TransactWriteItems", json!({"TransactItems": puts}))
@@ -199,4 +258,23 @@ impl Deployment {
         tokio::time::timeout(START_LIMIT, calls).await.context("cannot prepare the keys")??;
         Ok(())
     }
+}
+
+async fn create_table(admin: &Client, side: Side) -> Result<()> {
+    let mut table = table("bench");
+    if side != Side::Full {
+        return admin.call_until_ok("CreateTable", &table, START_LIMIT).await.map(drop);
+    }
+    let attributes = table["AttributeDefinitions"].as_array_mut().context("no attributes")?;
+    attributes.push(json!({"AttributeName": "owner", "AttributeType": "S"}));
+    table["GlobalSecondaryIndexes"] = json!([{
+        "IndexName": "by-owner",
+        "KeySchema": [{"AttributeName": "owner", "KeyType": "HASH"}],
+        "Projection": {"ProjectionType": "ALL"},
+    }]);
+    table["StreamSpecification"] =
+        json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
+    admin.call_until_ok("CreateTable", &table, START_LIMIT).await?;
+    let recovery = json!({"TableName": "bench", "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true}});
+    admin.call_until_ok("UpdateContinuousBackups", &recovery, START_LIMIT).await.map(drop)
 }
