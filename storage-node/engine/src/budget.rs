@@ -10,12 +10,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Background work gets one processor in so many, and at least a quarter of one.
+/// Background work gets an eighth of the processors, and at least a quarter of one.
 const PROCESSORS_PER_SHARE: f64 = 8.0;
 const SHARE_MIN: f64 = 0.25;
 /// The bytes that background work writes in a second, for each processor of its share.
 const BYTES_PER_SHARE: f64 = (256 << 20) as f64;
-/// The budget shrinks to one part in so many at most.
+/// The largest factor by which slow syncs shrink the budget.
 const SLOWDOWN_MAX: f64 = 8.0;
 /// The node counts as idle after this time without a request or a sync.
 const IDLE_AFTER: Duration = Duration::from_secs(1);

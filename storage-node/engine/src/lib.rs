@@ -32,7 +32,7 @@ pub use self::files::{EngineFile, FileState};
 pub use self::fjall::FjallEngine;
 pub use self::memory::MemoryEngine;
 
-/// The sizes of an engine on disk, and what it shares with the rest of its node.
+/// The settings of an engine on disk: its memory limits, and the budget for its background work.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
     /// Bytes of the block cache shared by all keyspaces.

@@ -26,7 +26,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// The value of `key` as of a batch of the active memtable.
+    /// Returns the value of `key`, ignoring batches of the active memtable that are newer than `batch`.
     pub(super) fn get(
         &self,
         keyspace: Keyspace,
