@@ -36,7 +36,6 @@ mod forward;
 pub mod kubernetes;
 mod message;
 pub mod peer;
-mod peer_names;
 mod peer_server;
 mod primary;
 mod replica;

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +15,6 @@ use tokio::time::Instant;
 use super::forward::{Forward, ForwardError, Forwarded};
 use super::message::{Call, MESSAGE_BYTES_MAX};
 use super::peer::Peer;
-use super::peer_names::PeerNames;
 use crate::message::{decode, encode};
 
 /// How long a connection to a peer may take. A pod that is gone does not answer at all.
@@ -77,7 +75,6 @@ pub(crate) struct HttpTransport {
     /// For forwarded requests. There may be as many as clients, and leases must not queue behind them.
     forwards: HttpClient,
     scheme: &'static str,
-    names: Arc<PeerNames>,
 }
 
 impl HttpTransport {
@@ -94,7 +91,6 @@ impl HttpTransport {
             client: HttpClient::new(options(MESSAGE_BYTES_MAX), tasks),
             forwards: HttpClient::new(options(ANSWER_BYTES_MAX), tasks),
             scheme,
-            names: Arc::default(),
         }
     }
 
@@ -115,11 +111,8 @@ impl Transport for HttpTransport {
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.uri(peer, path);
-        let (client, names) = (self.client.clone(), Arc::clone(&self.names));
-        let Peer { name, address } = peer.clone();
+        let (client, name) = (self.client.clone(), peer.name.clone());
         Box::pin(async move {
-            let resolves = tokio::time::timeout_at(deadline, names.check(&name, look_up(&address)));
-            resolves.await.map_err(|_| PeerError::Silent)??;
             match client.send(request, deadline).await {
                 Ok(response) if response.status() == StatusCode::OK => Ok(response.into_body()),
                 Ok(response) => {
@@ -128,9 +121,6 @@ impl Transport for HttpTransport {
                 }
                 Err(error) => {
                     let kind = peer_error(&error);
-                    if kind == PeerError::Absent {
-                        names.forget(&name);
-                    }
                     tracing::debug!(
                         peer = name,
                         path,
@@ -163,13 +153,6 @@ impl Transport for HttpTransport {
             }
         })
     }
-}
-
-async fn look_up(address: &str) -> Result<(), PeerError> {
-    tokio::net::lookup_host(address).await.map(drop).map_err(|error| {
-        tracing::debug!(address, %error, "a peer's name does not resolve");
-        if names_nobody(&error) { PeerError::Absent } else { PeerError::Silent }
-    })
 }
 
 fn peer_error(error: &ClientError) -> PeerError {

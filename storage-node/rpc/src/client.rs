@@ -14,10 +14,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
+use stator_kit::dns::Lookups;
 use stator_kit::task::TaskOwner;
 use stator_kit::task::boxed;
 use stator_kit::tls::ReloadingClientConfig;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 
@@ -44,6 +44,7 @@ struct Inner {
     cluster: OnceLock<AsciiMetadataValue>,
     tls: Option<ReloadingClientConfig>,
     owner: TaskOwner,
+    lookups: Lookups,
     /// By address and whether the connection is for Raft: two for each other node.
     slots: Mutex<BTreeMap<(String, bool), Arc<grpc::Slot>>>,
     /// By address.
@@ -63,9 +64,18 @@ impl RpcClient {
         tls: Option<ReloadingClientConfig>,
         owner: TaskOwner,
     ) -> Self {
-        let (cluster, slots, streams, tls_problems) = Default::default();
+        let (cluster, lookups, slots, streams, tls_problems) = Default::default();
         Self {
-            inner: Arc::new(Inner { addresses, cluster, tls, owner, slots, streams, tls_problems }),
+            inner: Arc::new(Inner {
+                addresses,
+                cluster,
+                tls,
+                owner,
+                lookups,
+                slots,
+                streams,
+                tls_problems,
+            }),
         }
     }
 
@@ -104,10 +114,10 @@ impl Transport for RpcClient {
     }
 
     fn is_refused_by(&self, node: NodeId) -> BoxFuture<'static, bool> {
-        let address = self.inner.addresses.get(node);
+        let (address, lookups) = (self.inner.addresses.get(node), self.inner.lookups.clone());
         Box::pin(async move {
             let Some(address) = address else { return false };
-            let connected = TcpStream::connect(address).await;
+            let connected = lookups.connect(&address).await;
             connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
         })
     }
@@ -189,7 +199,7 @@ impl Inner {
     }
 
     async fn dial(&self, to: NodeId, address: &str) -> Result<Socket, TransportError> {
-        let stream = TcpStream::connect(address).await.map_err(|error| not_sent(to, &error))?;
+        let stream = self.lookups.connect(address).await.map_err(|error| not_sent(to, &error))?;
         super::tune(&stream).map_err(|error| not_sent(to, &error))?;
         let Some(tls) = &self.tls else {
             return Ok(Box::new(stream));

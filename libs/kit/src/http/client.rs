@@ -117,7 +117,7 @@ impl HttpClient {
             response_bytes_max,
             tls,
         } = options;
-        let connector = Connector { timeout: connect_timeout, tls };
+        let connector = Connector::new(connect_timeout, tls);
         let pool = Arc::new(Pool::new(connector, idle_timeout, idle_connections_max));
         let swept = Arc::downgrade(&pool);
         tasks.spawn_background("http client pool", async move {

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 
+use crate::dns::Lookups;
 use crate::task::boxed;
 use crate::tls::ReloadingClientConfig;
 
@@ -18,20 +19,25 @@ use crate::tls::ReloadingClientConfig;
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     /// For name lookup, TCP and TLS together.
-    pub(super) timeout: Duration,
-    pub(super) tls: Option<ReloadingClientConfig>,
+    timeout: Duration,
+    tls: Option<ReloadingClientConfig>,
+    lookups: Lookups,
 }
 
 pub(super) type ClientStream = TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>;
 
 impl Connector {
+    pub(super) fn new(timeout: Duration, tls: Option<ReloadingClientConfig>) -> Self {
+        Self { timeout, tls, lookups: Lookups::default() }
+    }
+
     /// Connects to the host of `uri`.
     ///
     /// # Errors
     /// Errors of the network and of TLS, and a timeout over both together.
     pub(super) async fn connect(&self, uri: &Uri) -> io::Result<ClientStream> {
         let timeout = self.timeout;
-        match tokio::time::timeout(timeout, connect(uri, self.tls.as_ref())).await {
+        match tokio::time::timeout(timeout, connect(uri, self.tls.as_ref(), &self.lookups)).await {
             Ok(result) => result,
             Err(_elapsed) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -51,27 +57,31 @@ pub async fn dial(
     tls: Option<&ReloadingClientConfig>,
     timeout: Duration,
 ) -> io::Result<impl AsyncRead + AsyncWrite + Send + Sync + Unpin + use<>> {
-    let tls = tls.cloned();
-    let stream = Connector { timeout, tls }.connect(&uri).await?;
+    let stream = Connector::new(timeout, tls.cloned()).connect(&uri).await?;
     Ok(stream.into_inner())
 }
 
-async fn connect(uri: &Uri, tls: Option<&ReloadingClientConfig>) -> io::Result<ClientStream> {
+async fn connect(
+    uri: &Uri,
+    tls: Option<&ReloadingClientConfig>,
+    lookups: &Lookups,
+) -> io::Result<ClientStream> {
     let invalid = |what: &'static str| io::Error::new(io::ErrorKind::InvalidInput, what);
     let host = uri.host().ok_or_else(|| invalid("the URI names no host"))?;
-    // An IPv6 address is written in brackets in a URI and without them everywhere else.
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let (default_port, tls) = match (uri.scheme_str(), tls) {
         (Some("http"), _) => (80, None),
         (Some("https"), Some(tls)) => (443, Some(tls)),
         (Some("https"), None) => return Err(invalid("https without a TLS configuration")),
         _ => return Err(invalid("the scheme is neither http nor https")),
     };
-    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(default_port))).await?;
+    let port = uri.port_u16().unwrap_or(default_port);
+    let stream = lookups.connect(&format!("{host}:{port}")).await?;
     stream.set_nodelay(true)?;
     let Some(tls) = tls else {
         return Ok(TokioIo::new(Either::Left(stream)));
     };
+    // An IPv6 address is written in brackets in a URI and without them in a certificate.
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let name = ServerName::try_from(tls.server_name.as_deref().unwrap_or(host).to_owned())
         .map_err(|_| invalid("the host is neither a DNS name nor an address"))?;
     let stream = tls.connector().connect(name, stream).await?;
