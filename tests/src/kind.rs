@@ -142,6 +142,15 @@ impl Cluster {
             let cluster = format!("kind-{}", self.state.name());
             self.kubectl(&["config", "set-cluster", &cluster, "--server", API_SERVER])?;
         }
+        // Without a request, a busy machine starves kube-proxy. Services then keep stopped pods for longer than their lame-duck period.
+        let request = "--requests=cpu=100m";
+        self.kubectl(&[
+            "set",
+            "resources",
+            "--namespace=kube-system",
+            "daemonset/kube-proxy",
+            request,
+        ])?;
         Ok(())
     }
 

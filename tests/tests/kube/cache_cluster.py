@@ -56,7 +56,9 @@ def native():
     from amazondax import AmazonDaxClient
 
     host = f"{parsed.hostname}:{parsed.port}"
-    return AmazonDaxClient(botocore.session.get_session(), region_name="us-east-1", endpoints=[host])
+    # While the client waits for a pod that is gone, it does not refresh its list of nodes. The default wait is a minute.
+    config = Config(connect_timeout=3)
+    return AmazonDaxClient(botocore.session.get_session(), region_name="us-east-1", endpoints=[host], config=config)
 
 
 def key(number):

@@ -106,19 +106,18 @@ pub(crate) fn wait_for<T>(
 
 /// The state of the cluster, for the message of a failed test.
 pub(crate) fn situation() -> String {
-    let looks: [&[&str]; 6] = [
-        &["get", "tables,storageclusters,daxclusters,pods,pvc", "--output=wide"],
+    // The most telling parts come first, because CI may cut the output.
+    let logs = |selector, tail| ["logs", selector, tail, "--prefix", "--ignore-errors"];
+    let looks: [&[&str]; 9] = [
+        &["get", "tables,storageclusters,daxclusters,pvc"],
+        &["get", "pods", "--all-namespaces", "--output=wide"],
+        &["logs", "--namespace=stator-system", "deployment/stator-operator", "--tail=20"],
+        &logs("--selector=stator.dev/dax-cluster", "--tail=8"),
+        &logs("--selector=stator.dev/storage-cluster", "--tail=8"),
+        &["get", "nodes"],
         &["get", "triggers.stator.dev,migrations", "--output=jsonpath={.items[*].status}"],
-        &["logs", "--selector=stator.dev/worker-of", "--tail=20", "--prefix", "--ignore-errors"],
+        &logs("--selector=stator.dev/worker-of", "--tail=20"),
         &["get", "events", "--sort-by=.lastTimestamp"],
-        &[
-            "logs",
-            "--selector=stator.dev/storage-cluster",
-            "--tail=8",
-            "--prefix",
-            "--ignore-errors",
-        ],
-        &["logs", "--namespace=stator-system", "deployment/stator-operator", "--tail=40"],
     ];
     looks
         .map(|look| {
