@@ -71,7 +71,11 @@ impl Volume {
         let budget = Budget::of(u32::try_from(processors).unwrap_or(u32::MAX));
         let options = EngineOptions { seed, budget, ..EngineOptions::default() };
         let journal = if level >= FormatLevel::ONE_JOURNAL { Journal::Log } else { Journal::Own };
-        Ok(Arc::new(DiskEngine::open(&self.path.join(ENGINE), &options, journal)?))
+        let path = self.path.join(ENGINE);
+        if !path.exists() && self.path.join(LOG).exists() {
+            tracing::warn!(path = %path.display(), "the engine is missing; will try to rebuild it from the log");
+        }
+        Ok(Arc::new(DiskEngine::open(&path, &options, journal)?))
     }
 
     /// Refuses an empty directory if the node has had a log. Otherwise a node without its engine and its log would vote like a new one.

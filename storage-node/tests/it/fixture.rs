@@ -17,7 +17,7 @@ fn fixtures() -> PathBuf {
 }
 
 /// Unpacks the volume of a release; the archive keeps preallocated files sparse.
-fn unpack(release: &str) -> tempfile::TempDir {
+pub(crate) fn unpack(release: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let archive = fixtures().join(format!("volume-{release}.tar.gz"));
     let unpacked =

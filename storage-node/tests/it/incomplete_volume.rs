@@ -6,6 +6,7 @@
 
 mod harm;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
@@ -21,12 +22,28 @@ const KEYS: u32 = 12;
 /// Each round adds one to each item.
 const ROUNDS: u32 = 4;
 
-/// The file that names all other files of the engine, relative to `volume`. Each flush gives it another name.
-pub(crate) fn marker(volume: &Path) -> PathBuf {
-    let files = fs::read_dir(volume.join("engine/trees")).unwrap().flatten();
+/// In a volume of fjall, the file without which fjall deletes all items.
+const FJALL_MARKER: &str = "engine/keyspaces/3/current";
+
+/// The cuts of the engine, relative to `volume`, the oldest first.
+fn cuts(volume: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(volume.join("engine/trees")).into_iter().flatten().flatten();
     let number =
         |file: fs::DirEntry| file.file_name().to_str()?.strip_prefix("cut-")?.parse::<u64>().ok();
-    format!("engine/trees/cut-{}", files.filter_map(number).max().unwrap_or_default()).into()
+    let numbers: BTreeSet<_> = files.filter_map(number).collect();
+    numbers.into_iter().map(|number| format!("engine/trees/cut-{number}").into()).collect()
+}
+
+/// The file that names the engine's tables of items, relative to `volume`. Each flush changes its name or its contents.
+pub(crate) fn marker(volume: &Path) -> PathBuf {
+    cuts(volume).pop().unwrap_or_else(|| FJALL_MARKER.into())
+}
+
+/// A kill can leave the previous cut beside the newest one. A start would rightly recover from it, once the marker is missing.
+fn remove_previous_cuts(volume: &Path) {
+    for cut in cuts(volume).iter().rev().skip(1) {
+        fs::remove_file(volume.join(cut)).unwrap();
+    }
 }
 
 /// How the node ends before its volume is harmed.
@@ -44,11 +61,12 @@ async fn add_round(client: &Client, port: u16) {
 
 /// Makes the engine of `volume` write a table of items: it does so when it removes a table.
 async fn flush(client: &Client, port: u16, volume: &Path, table: &str) {
-    let before = marker(volume);
+    let state = || (marker(volume), fs::read(volume.join(FJALL_MARKER)).ok());
+    let before = state();
     client.create_table(port, table).await;
     client.put_item(port, table, &pk(0)).await;
     client.call(port, "DeleteTable", json!({"TableName": table})).await;
-    eventually("flushed", || async { marker(volume) != before }).await;
+    eventually("flushed", || async { state() != before }).await;
 }
 
 /// Gives the volume of `node` tables, three segments and rows that only the log has, and stops the node. Copies the volume to
@@ -73,6 +91,7 @@ async fn fill(client: &Client, port: u16, node: &mut Process, paths: [&Path; 2],
         Stop::Clean => assert!(node.terminate()),
         Stop::Kill => node.kill(),
     }
+    remove_previous_cuts(volume);
 }
 
 fn newest_segment(volume: &Path) -> PathBuf {
@@ -115,11 +134,13 @@ async fn try_start(client: &Client, node: &Process, output: &Path) -> Result<boo
     Ok(has_everything(client, node.api, true).await)
 }
 
-async fn harm_a_single_node(stop: Stop) {
-    let ((volume, mut node, client), copies) = (dev().await, tempfile::tempdir().unwrap());
+async fn harm_a_single_node(volume: &Path, stop: Stop) {
+    let (mut node, client) = (Process::dev(volume), Client::signed());
+    node.wait_ready(&client).await;
+    let copies = tempfile::tempdir().unwrap();
     let [intact, earlier, output] =
         ["intact", "earlier", "output"].map(|it| copies.path().join(it));
-    let (volume, port) = (volume.path(), node.api);
+    let port = node.api;
     client.create_table(port, "orders").await;
     fill(&client, port, &mut node, [volume, &earlier], stop).await;
     copy(volume, &intact);
@@ -135,6 +156,8 @@ async fn harm_a_single_node(stop: Stop) {
         println!("{harm:?}: {}", if started.is_ok() { "recovered" } else { "refused" });
         let Err(said) = started else {
             assert!(started == Ok(true) && !refused.contains(harm), "{harm:?}: {started:?}");
+            let is_told = fs::read_to_string(&output).unwrap().contains("the engine is missing");
+            assert_eq!(is_told, *harm == Harm::of("engine", Kind::Missing), "{harm:?}");
             continue;
         };
         assert!(harm.is_named_in(&said) && said.contains("Put the file back"), "{harm:?}: {said}");
@@ -153,12 +176,19 @@ async fn harm_a_single_node(stop: Stop) {
 
 #[tokio::test]
 async fn a_single_node_recovers_or_refuses_after_a_clean_stop() {
-    harm_a_single_node(Stop::Clean).await;
+    harm_a_single_node(tempfile::tempdir().unwrap().path(), Stop::Clean).await;
 }
 
 #[tokio::test]
 async fn a_single_node_recovers_or_refuses_after_a_kill() {
-    harm_a_single_node(Stop::Kill).await;
+    harm_a_single_node(tempfile::tempdir().unwrap().path(), Stop::Kill).await;
+}
+
+/// Below format level 4, the engine is fjall.
+#[tokio::test]
+async fn a_volume_of_fjall_recovers_or_refuses_after_a_kill() {
+    let unpacked = crate::fixture::unpack("0.1");
+    harm_a_single_node(&unpacked.path().join("volume-0.1"), Stop::Kill).await;
 }
 
 async fn harm_one_of_three(stop: Stop) {
@@ -219,6 +249,7 @@ async fn an_incomplete_volume_neither_votes_nor_is_erased_while_a_peer_is_away()
     }
     cluster.nodes[2].kill();
     cluster.nodes[1].kill();
+    remove_previous_cuts(&volume);
     let marker = volume.join(marker(&volume));
     let contents = fs::read(&marker).unwrap();
     fs::remove_file(&marker).unwrap();

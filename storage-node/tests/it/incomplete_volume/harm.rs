@@ -89,9 +89,13 @@ impl Harm {
     }
 
     pub(super) fn is_named_in(&self, message: &str) -> bool {
-        let is_of_the_cut =
-            self.path.starts_with("engine/trees") && message.contains("engine/trees/cut-* is");
-        is_of_the_cut || message.contains(self.path.to_str().unwrap())
+        let path = self.path.to_str().unwrap();
+        let is_the_cut =
+            path.starts_with("engine/trees/cut-") && message.contains("engine/trees/cut-* is");
+        let is_suspected = path.strip_suffix("/current").is_some_and(|folder| {
+            message.contains(folder) && message.contains("the file `current` beside it is outdated")
+        });
+        is_the_cut || is_suspected || message.contains(path)
     }
 
     pub(super) fn apply(&self, volume: &Path, earlier: &Path) {
