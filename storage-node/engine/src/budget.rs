@@ -48,7 +48,7 @@ struct Ledger {
 }
 
 impl Budget {
-    /// Returns the budget of a node with so many processors.
+    /// Returns the budget of a node with this number of processors.
     #[must_use]
     pub fn of(processors: u32) -> Self {
         let (now, share) = (Instant::now(), f64::from(processors) / PROCESSORS_PER_SHARE);

@@ -90,7 +90,7 @@ impl WriteBatch {
         Self::default()
     }
 
-    /// Makes room for so many more writes.
+    /// Reserves capacity for `writes` more writes.
     pub fn reserve(&mut self, writes: usize) {
         self.writes.reserve(writes);
     }

@@ -22,7 +22,7 @@ use crate::{EngineError, Keyspace};
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Every flush adds a table to each tree, however small. Merging level 0 rewrites the next level. So it waits until level 0 has
-/// one part in so many of that level's size, or so many runs.
+/// `1 / PARTS_MAX` of that level's size, or `DEFERRED_RUNS_MAX` runs.
 const PARTS_MAX: u64 = 8;
 const DEFERRED_RUNS_MAX: usize = 7;
 
@@ -40,7 +40,7 @@ enum Phase {
     /// Compacts until every level is within its size.
     #[default]
     Leveling,
-    /// Moves every level down to the last one, where tombstones end, until at most so many are left.
+    /// Moves every level down to the last one, where tombstones end, until at most this number is left.
     Reclaiming(u64),
     /// This version needs no compaction.
     Resting(u64),

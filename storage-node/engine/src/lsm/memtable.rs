@@ -21,7 +21,7 @@ pub(super) const NEWEST: u64 = u64::MAX;
 /// The bytes that a row takes in a memtable beside its key and value.
 const ROW_SIZE_BYTES: usize = 160;
 
-/// A scan copies so many rows when it first takes the lock, and twice as many each further time.
+/// The rows that a scan copies when it first takes the lock. Each further chunk is twice as large.
 const CHUNK_ROWS_FIRST: usize = 4;
 const CHUNK_ROWS_MAX: usize = 128;
 

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use super::state::{Core, Urgency, Work};
 use crate::tree::files::table_path;
 
-/// The work between two pauses: a few hundred microseconds. A row counts as so many bytes beside its key and value.
+/// The work between two pauses: a few hundred microseconds. A row counts as `ROW_BYTES` beside its key and value.
 const STEP_BYTES: usize = 256 << 10;
 const ROW_BYTES: usize = 256;
-/// A file is synced when it has grown by so much: about a millisecond of a disk. Work that does not pause syncs less often.
+/// The growth of a file between two syncs: about a millisecond of disk time. Work that does not pause syncs less often.
 const SYNC_BYTES: u64 = 192 << 10;
 const SYNC_BYTES_UNPACED: u64 = 2 << 20;
 /// The most files that are followed. A flush and a compaction of one tree take their ids from the same counter.

@@ -13,10 +13,10 @@ use crate::each::Each;
 use crate::tree::pace;
 use crate::{Budget, EngineError, EngineOptions, WriteBatch};
 
-/// Writers wait when the active memtable is full and so many others wait for their flush.
+/// The most memtables that wait for their flush. Writers wait if the active one is full then.
 const SEALED_MAX: usize = 2;
 
-/// Compactions stop pausing at so many runs in level 0, shortly before writers would slow down.
+/// The number of runs in level 0 at which compactions stop pausing, shortly before writers would slow down.
 const URGENT_RUNS: usize = pace::FREE_RUNS - 1;
 
 pub(super) struct Core {

@@ -1,14 +1,18 @@
+use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use lsm_tree::AbstractTree as _;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::Instant;
 
 use super::trees::WATERMARK;
 use super::*;
 use crate::each::Each;
-use crate::fixtures::{all_files, copy_of, count, fill, round_in, wait_until, write_round};
+use crate::fixtures::{all_files, copy_of, count, fill, key, round_in, wait_until, write_round};
 
 fn open_with(directory: &Path, options: &EngineOptions) -> LsmEngine {
     if !exists(directory).unwrap() {
@@ -191,6 +195,63 @@ fn readers_see_whole_batches_through_flushes_and_compactions() {
     });
     assert!(round_in(&*engine.flushed().unwrap()) > 50);
     assert_eq!((round_in(&*first), round_in(&engine)), (1, 100));
+}
+
+/// Puts and deletes random rows under `prefix`. Returns the rows that must exist, each with the first bytes of its value.
+fn write_until(engine: &LsmEngine, prefix: u8, until: Instant) -> BTreeMap<Vec<u8>, [u8; 8]> {
+    let (mut random, mut rows) = (StdRng::seed_from_u64(prefix.into()), BTreeMap::new());
+    let mut value = vec![0; 1_000];
+    random.fill_bytes(&mut value);
+    while Instant::now() < until {
+        let mut batch = WriteBatch::new();
+        let (kept, deleted) = (random.next_u64() % 200_000, random.next_u64() % 200_000);
+        for number in kept..kept + 4 {
+            let stamp = random.next_u64().to_le_bytes();
+            value[..8].copy_from_slice(&stamp);
+            batch.put(Keyspace::Items, key(prefix, number), value.clone());
+            rows.insert(key(prefix, number), stamp);
+        }
+        if !(kept..kept + 4).contains(&deleted) {
+            batch.delete(Keyspace::Items, key(prefix, deleted));
+            rows.remove(&key(prefix, deleted));
+        }
+        batch.put(Keyspace::System, key(prefix, kept), vec![0; 50]);
+        engine.budget().note_request();
+        engine.write(batch).unwrap();
+        let runs = engine.core.view().tables.of(Keyspace::Items).level_0_runs;
+        assert!(runs < 40, "compactions do not keep up: {runs} runs");
+    }
+    rows
+}
+
+/// Background work has the budget of a node, so it pauses until it becomes urgent. `STATOR_ENGINE_WRITE_SECONDS` makes this longer.
+#[test]
+fn writing_at_full_speed_never_stands_still_and_loses_no_row() {
+    let seconds = std::env::var("STATOR_ENGINE_WRITE_SECONDS").map_or(2, |it| it.parse().unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    // Small, so that a short run flushes and compacts as often as a long one.
+    let options = EngineOptions {
+        memtable_size_bytes_max: 2 << 20,
+        budget: Budget::of(2),
+        ..EngineOptions::default()
+    };
+    let (engine, until) =
+        (open_with(directory.path(), &options), Instant::now() + Duration::from_secs(seconds));
+    let expected: Vec<_> = std::thread::scope(|scope| {
+        let engine = &engine;
+        let writers = [1, 2, 3].map(|at| scope.spawn(move || write_until(engine, at, until)));
+        writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
+    });
+    let check = |engine: &LsmEngine| {
+        let rows = engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward);
+        let rows = rows.map(Result::unwrap);
+        let found = rows.map(|(key, value)| (key.to_vec(), *value.first_chunk().unwrap()));
+        assert!(found.eq(expected.iter().cloned()), "{} rows were expected", expected.len());
+    };
+    check(&engine);
+    engine.persist().unwrap();
+    drop(engine);
+    check(&open(directory.path()));
 }
 
 #[test]

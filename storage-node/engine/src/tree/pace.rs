@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// Up to so many runs, writers do not slow down. An ordinary compaction lets that many pile up.
+/// The most runs at which writers do not slow down. An ordinary compaction lets that many pile up.
 pub(crate) const FREE_RUNS: usize = 10;
 
 /// The number of runs at which writers are slowest. Fjall stops them at 30.

@@ -6,14 +6,14 @@
 use std::collections::VecDeque;
 
 /// The most commands and bytes of one entry. A larger command has an entry of its own.
-/// A slow link carries so many bytes within a second, and the row that remembers so many requests has about a kilobyte.
+/// A slow link carries the largest entry within a second, and the row that remembers its requests has about a kilobyte.
 const ENTRY_COMMANDS_MAX: usize = 32;
 const ENTRY_SIZE_BYTES_MAX: usize = 64 << 10;
 
 /// With this many commands in flight, the next entry waits.
 const WINDOW_COMMANDS: usize = 2;
 
-/// A group is busy when its last round has had so many callers.
+/// The number of callers in its last round from which a group counts as busy.
 const BUSY_CALLERS: usize = 4;
 
 /// The most commands that the next entry waits for.
@@ -99,7 +99,7 @@ impl<T: Queued> Proposals<T> {
         entry
     }
 
-    /// Notes that an entry with so many commands has its outcome.
+    /// Notes that an entry with this number of commands has its outcome.
     pub(super) fn settled(&mut self, commands: usize) {
         self.expected = (self.in_flight + self.waiting.len()).min(EXPECTED_MAX);
         self.in_flight -= commands;

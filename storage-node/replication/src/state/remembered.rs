@@ -175,7 +175,7 @@ impl RememberedRequests {
     }
 }
 
-/// How long a request is remembered if so many `later` ones are.
+/// Returns how long a request is remembered, given the number of `later` ones.
 fn kept_for(later: usize) -> Duration {
     if later < REMEMBERED_MAX as usize { REMEMBERED_FOR } else { REMEMBERED_FOR_IF_MANY }
 }

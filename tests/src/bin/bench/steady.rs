@@ -20,7 +20,7 @@ use crate::{Options, machine, scale};
 const RATE: f64 = 1_400.0;
 /// The items that exist at the start. The reads ask for these.
 const ITEMS: u64 = 1_000;
-/// The period with background work lasts one part in so many of the steady one, and until its last split has ended.
+/// The period with background work lasts `1 / BUSY_PARTS` of the steady one, and until its last split has ended.
 const BUSY_PARTS: u32 = 4;
 
 pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<()> {
