@@ -166,7 +166,7 @@ impl HttpService {
         self.clients.proxy.metrics.count_outcome(status);
         let answer = ApiAnswer { status, body, crc32, request_id };
         let mut response =
-            self.clients.front.respond(&HeaderMap::new(), content_type, answer, memory).await;
+            self.clients.front.respond(HeaderMap::new(), content_type, answer, memory).await;
         response.headers_mut().insert(CACHE, HeaderValue::from_static(outcome.as_str()));
         response
     }

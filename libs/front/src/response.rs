@@ -49,11 +49,11 @@ pub(crate) fn status(error: &ApiError) -> StatusCode {
 }
 
 impl Front {
-    /// The HTTP response to a request with the headers `asked`. A long body is compressed if the client takes that. `memory` stays
-    /// reserved until the body is written.
+    /// The HTTP response to a request with the headers `asked`, whose allocation it reuses. A long body is compressed if the client
+    /// takes that. `memory` stays reserved until the body is written.
     pub async fn respond(
         &self,
-        asked: &HeaderMap,
+        asked: HeaderMap,
         content_type: HeaderValue,
         answer: ApiAnswer,
         memory: Reservation,
@@ -63,12 +63,12 @@ impl Front {
             return self.too_large(request_id);
         }
         let is_long = body.len() >= COMPRESSED_BYTES_MIN;
-        let coding = is_long.then(|| Coding::accepted(asked)).flatten();
+        let coding = is_long.then(|| Coding::accepted(&asked)).flatten();
         let (body, crc32) = match coding {
             Some(coding) => (coding.compress(&body).await, None),
             None => (body, crc32),
         };
-        let mut response = self.response(status, memory.attach(body), crc32, request_id);
+        let mut response = self.response_in(asked, status, memory.attach(body), crc32, request_id);
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, content_type);
         if let Some(coding) = coding {
@@ -107,10 +107,23 @@ impl Front {
         crc32: Option<u32>,
         request_id: Option<HeaderValue>,
     ) -> Response<Full<Bytes>> {
+        self.response_in(HeaderMap::new(), status, body, crc32, request_id)
+    }
+
+    /// As [`Self::response`], in the allocation of `headers`.
+    fn response_in(
+        &self,
+        mut headers: HeaderMap,
+        status: StatusCode,
+        body: Bytes,
+        crc32: Option<u32>,
+        request_id: Option<HeaderValue>,
+    ) -> Response<Full<Bytes>> {
         let crc32 = crc32.unwrap_or_else(|| crc32fast::hash(&body));
         let request_id =
             request_id.unwrap_or_else(|| RequestId::generate(self.random.as_ref()).header_value());
-        let mut headers = HeaderMap::with_capacity(HEADERS);
+        headers.clear();
+        headers.reserve(HEADERS);
         headers.insert(SERVER, SERVER_NAME);
         headers.insert(REQUEST_ID_HEADER, request_id);
         headers.insert(CRC32_HEADER, HeaderValue::from(crc32));
@@ -144,7 +157,7 @@ mod tests {
     #[tokio::test]
     async fn answers_carry_the_headers_that_clients_look_at() {
         let answer = ApiAnswer::from(Ok(Bytes::from_static(b"123456789")));
-        let response = front().respond(&HeaderMap::new(), AMZ_JSON, answer, memory()).await;
+        let response = front().respond(HeaderMap::new(), AMZ_JSON, answer, memory()).await;
         let header = |name: &str| response.headers()[name].to_str().unwrap();
         assert_eq!(header("x-amz-crc32"), "3421780262", "the check value of CRC-32/IEEE");
         assert_eq!(header("x-amzn-requestid").len(), 52);
@@ -159,8 +172,9 @@ mod tests {
         let body = Bytes::from(vec![b' '; COMPRESSED_BYTES_MIN]);
         let crc32 = Some(crc32fast::hash(&body));
         let answer = ApiAnswer { crc32, ..ApiAnswer::from(Ok(body.clone())) };
-        let response = front().respond(&asked, AMZ_JSON, answer, memory()).await;
+        let response = front().respond(asked, AMZ_JSON, answer, memory()).await;
         assert_eq!(response.headers()["content-encoding"], "gzip");
+        assert!(!response.headers().contains_key(ACCEPT_ENCODING), "a header of the request");
         let given = response.headers()["x-amz-crc32"].to_str().unwrap().to_owned();
         let sent = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(given, crc32fast::hash(&sent).to_string());

@@ -14,6 +14,7 @@ use stator_catalog::Table;
 use stator_catalog::message::ControlOperation;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::Database;
+use stator_kit::clock::unix_millis;
 use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::operations::Authorized;
@@ -50,6 +51,8 @@ pub(super) struct Call<'a> {
     pub(super) requester: &'a Requester,
     /// Private, so that no other module can construct a `Call`.
     body: &'a Bytes,
+    /// When the request was authorised, in milliseconds since 1970.
+    at_millis: u64,
     /// When the server gives up.
     pub(super) deadline: Instant,
     /// The host that the caller has named.
@@ -69,11 +72,12 @@ impl<'a> Gate<'a> {
         is_first_try: bool,
     ) -> Self {
         database.cluster.engine.budget().note_request();
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let (deadline, now) = (Instant::now() + REQUEST_TIMEOUT, guard.now());
+        let at_millis = unix_millis(now);
         let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
         Self {
-            call: Call { database, guard, requester, body, deadline, host, memory },
-            authorizer: Authorizer { requester, region, account_id, now: guard.now() },
+            call: Call { database, guard, requester, body, at_millis, deadline, host, memory },
+            authorizer: Authorizer { requester, region, account_id, now },
             checks: Mutex::default(),
             is_first_try,
         }
@@ -312,7 +316,7 @@ impl Call<'_> {
     /// Counts the `ConsumedCapacity` of an answer as usage of the table, which the request has `given` by name or ARN.
     pub(super) fn count_usage(&self, given: &str, usage: Usage, units: f64) {
         if let Ok(name) = self.table_name(given) {
-            self.database.usage.count(name, usage, units);
+            self.database.usage.count(name, usage, units, self.at_millis);
         }
     }
 

@@ -142,7 +142,7 @@ impl Api {
         let may_share = parts.headers.contains_key(ORIGIN) && !matches!(self.port, Port::Admin(_));
         let mut response = match (&parts.method, parts.uri.path()) {
             (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
-                None => self.post(&parts, body).await,
+                None => self.post(parts, body).await,
                 Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
             },
             (&Method::POST, SNAPSHOT_PATH) => {
@@ -196,7 +196,7 @@ impl Api {
                     ..Err(error).into()
                 };
                 self.front
-                    .respond(&parts.headers, AMZ_JSON, answer, self.memory.reservation())
+                    .respond(parts.headers.clone(), AMZ_JSON, answer, self.memory.reservation())
                     .await
             }
         }
@@ -267,7 +267,7 @@ impl Api {
     }
 
     /// Answers a DynamoDB request, and records it in the metrics, the trace and the audit log.
-    async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {
+    async fn post(&self, parts: Parts, body: Incoming) -> Response<Full<Bytes>> {
         let started = Instant::now();
         let operation = operation(&parts.headers);
         let trace = self.front.trace(&parts.headers, operation);
@@ -280,7 +280,7 @@ impl Api {
             call.as_ref().ok().map(|call| call.operation).filter(|_| self.guard.audit.is_on());
         let mut trail = Trail::default();
         let result = match call {
-            Ok(call) => trace.scope(pin!(self.run(call, parts, &memory, &mut trail))).await,
+            Ok(call) => trace.scope(pin!(self.run(call, &parts, &memory, &mut trail))).await,
             Err(refusal) => Err(refusal),
         };
         self.metrics.answered(
@@ -292,9 +292,9 @@ impl Api {
         let mut answer = stator_front::ApiAnswer::from(result);
         trace.record_answer(answer.status, &mut answer.request_id);
         if let Some((operation, trail, result)) = audited {
-            self.audit(operation, parts, trail, result, &mut answer.request_id);
+            self.audit(operation, &parts, trail, result, &mut answer.request_id);
         }
-        self.front.respond(&parts.headers, content_type, answer, memory).await
+        self.front.respond(parts.headers, content_type, answer, memory).await
     }
 
     /// Authenticates and executes `call`, and returns the response body. It fills `trail` for the audit log, even if the call fails.

@@ -29,7 +29,7 @@ fn units_count_once_although_answers_are_lost_and_leaders_change() {
             let serve = async |node: &Arc<Database>| {
                 let (mut units, mut failures) = (0.0, 0);
                 while Instant::now() < until {
-                    node.usage.count("t", Usage::Read, 0.5);
+                    node.usage.count("t", Usage::Read, 0.5, node.cluster.now_millis());
                     units += 0.5;
                     // Often too short for the answer, but long enough for the booking to arrive.
                     let within = Duration::from_millis(nodes.random.below(40));
@@ -59,7 +59,7 @@ fn a_node_books_within_a_minute_and_then_an_idle_cluster_logs_nothing() {
     simulate(async {
         let slow = Surroundings { heartbeat: Duration::from_secs(1), ..Surroundings::default() };
         let nodes = TestNodes::start_in(slow, FormatLevel::FIGURES, 1, Upkeep::default()).await;
-        nodes.nodes[1].usage.count("t", Usage::Read, 2.0);
+        nodes.nodes[1].usage.count("t", Usage::Read, 2.0, nodes.nodes[1].cluster.now_millis());
         sleep(SAVE_EVERY + SAVE_WITHIN).await;
         assert_eq!(booked_reads(&nodes.nodes[0]).await, 2.0);
         let applied = nodes.nodes[0].cluster.local_group(GroupId::META).unwrap().replica.applied();
@@ -76,7 +76,7 @@ fn nothing_is_booked_below_the_format_level() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
         let node = &nodes.nodes[0];
-        node.usage.count("t", Usage::Read, 2.0);
+        node.usage.count("t", Usage::Read, 2.0, node.cluster.now_millis());
         node.usage.save_with_sizes().await.unwrap();
         node.cluster.barrier(Instant::now() + SAVE_WITHIN).await.unwrap();
         assert_eq!(booked_reads(node).await, 0.0);

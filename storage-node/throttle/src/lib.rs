@@ -207,8 +207,9 @@ impl Throttle {
         dealt.collect()
     }
 
-    /// Whether anything limits the consumer. If not, the request needs no lock.
-    fn counts(&self, consumer: &Consumer<'_>, usage: Usage) -> bool {
+    /// Whether anything limits the consumer. If not, the request needs no lock and no clock.
+    #[must_use]
+    pub fn counts(&self, consumer: &Consumer<'_>, usage: Usage) -> bool {
         match self.mode {
             Throttling::Off => false,
             Throttling::Configured => consumer.limits.configured(usage).is_some(),

@@ -37,7 +37,12 @@ impl Api {
             Ok(sealed) => self.front.text(StatusCode::OK, sealed),
             Err(error) => {
                 self.front
-                    .respond(&parts.headers, AMZ_JSON, Err(error).into(), self.memory.reservation())
+                    .respond(
+                        parts.headers.clone(),
+                        AMZ_JSON,
+                        Err(error).into(),
+                        self.memory.reservation(),
+                    )
                     .await
             }
         }

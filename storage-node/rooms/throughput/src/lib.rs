@@ -79,6 +79,9 @@ impl Throughput {
         partition: PartitionId,
     ) -> Result<(), ApiError> {
         let consumer = table_consumer(table);
+        if !self.throttle.counts(&consumer, usage) {
+            return Ok(());
+        }
         self.throttle
             .admit(&consumer, usage, partition.0, self.throttle_now())
             .inspect_err(|error| self.cluster.metrics.throttled(table, "", usage, error))
@@ -88,8 +91,9 @@ impl Throughput {
     pub fn charge(&self, table: &Table, usage: Usage, partition: PartitionId, units: f64) {
         self.cluster.metrics.consumed(table, usage, units);
         let consumer = table_consumer(table);
-        let now = self.throttle_now();
-        self.throttle.charge(&consumer, usage, partition.0, units, now);
+        if self.throttle.counts(&consumer, usage) {
+            self.throttle.charge(&consumer, usage, partition.0, units, self.throttle_now());
+        }
     }
 
     /// Whether a global index has capacity for another request on one of its partitions.

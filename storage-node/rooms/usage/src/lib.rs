@@ -85,15 +85,14 @@ impl UsageMeter {
         })
     }
 
-    /// Counts the `ConsumedCapacity` of an answer, whether or not the client asked for it.
-    pub fn count(&self, table: &str, usage: Usage, units: f64) {
+    /// Counts the `ConsumedCapacity` of an answer, whether or not the client asked for it. It belongs to the day of `at_millis`.
+    pub fn count(&self, table: &str, usage: Usage, units: f64, at_millis: u64) {
         let (read, write) = match usage {
             Usage::Read => (units, 0.0),
             Usage::Write => (0.0, units),
         };
-        let today = self.today();
         let mut unbooked = self.unbooked.lock();
-        let tables = unbooked.entry(today).or_default();
+        let tables = unbooked.entry(at_millis / DAY_MILLIS).or_default();
         match tables.get_mut(table) {
             Some(held) => *held = (held.0 + read, held.1 + write),
             None => {
