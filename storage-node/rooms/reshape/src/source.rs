@@ -166,6 +166,11 @@ impl Reshaper {
         let until = deadline.min(self.cluster.deadline_after(FENCED_MAX, 4));
         let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
+            // The target has begun with another migration, or is gone. The next one learns that from its first parcel.
+            Err(Refusal::StaleRoute) => {
+                *turn = None;
+                return Ok(ReshapeAnswer::NotYet);
+            }
             // Another attempt at once would stop the writes again.
             Err(refusal) => {
                 tracing::debug!(table = name.table, ?refusal, "a hand-over takes too long");
