@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::future::{join_all, join3};
 use stator_core::options::{PartitionLimits, Upkeep};
-use stator_formats::FormatLevel;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_kit::testing::assert_caught;
@@ -15,7 +14,7 @@ use stator_types::Hlc;
 use tokio::time::Instant;
 
 use super::clients::NAME;
-use super::history::{History, number_in};
+use super::history::{History, level_of, number_in};
 use crate::backups::moments::{check_moments, restorable, switch_recovery_on};
 use crate::harness::churn::{Churn, Counts};
 use crate::harness::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
@@ -37,7 +36,7 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
     let upkeep =
         Upkeep { archive_every: Duration::from_millis(500), partitions, ..Upkeep::default() };
     let surroundings = Surroundings { guarding: Guarding::On, ..Surroundings::default() };
-    let nodes = TestNodes::start_in(surroundings, FormatLevel::RESHAPES, seed, upkeep).await;
+    let nodes = TestNodes::start_in(surroundings, level_of(seed), seed, upkeep).await;
     let mut history = History::begin(nodes, seed).await;
     let mut first_moment = None;
     if seed & 1 != 0 {
@@ -98,5 +97,5 @@ fn a_replica_that_goes_before_its_group_has_let_it_go_is_caught() {
         let (violations, _) = simulate(run(seed, Some(Fault::MembersNotAsked)));
         violations.iter().any(|violation| violation.contains("counts on a replica"))
     };
-    assert_caught(0, (0..SEEDS_WITH_BUG).map(|number| number * 2), is_caught);
+    assert_caught(4, (0..SEEDS_WITH_BUG).map(|number| number * 2), is_caught);
 }

@@ -344,9 +344,14 @@ impl History {
     }
 }
 
+/// The format level of a history. Half of the seeds get the newest, whose entries are shared, whatever their single bits choose.
+pub(super) fn level_of(seed: u64) -> FormatLevel {
+    if seed.count_ones().is_multiple_of(2) { FormatLevel::NEWEST } else { FormatLevel::RESHAPES }
+}
+
 /// The bits of the seed choose: nodes are cut off, there is a local index, there is a stream. Without one, partitions merge, too.
 async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
-    let nodes = TestNodes::start_at(FormatLevel::RESHAPES, seed, Upkeep::default()).await;
+    let nodes = TestNodes::start_at(level_of(seed), seed, Upkeep::default()).await;
     let mut history = History::begin(nodes, seed).await;
     let is_cut = seed & 1 != 0;
     history.until = Instant::now() + HISTORY * if is_cut { 2 } else { 1 };
@@ -399,5 +404,5 @@ fn a_copy_without_the_last_writes_is_caught() {
 
 #[test]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked, 4);
+    is_caught(Fault::HandedOverLocked, 2);
 }
