@@ -22,7 +22,7 @@ const KEYS: u32 = 12;
 /// Each round adds one to each item.
 const ROUNDS: u32 = 4;
 
-/// In a volume of fjall, the file without which fjall deletes all items.
+/// Fjall's marker for the keyspace of items. If this file is missing, fjall deletes all items.
 const FJALL_MARKER: &str = "engine/keyspaces/3/current";
 
 /// The cuts of the engine, relative to `volume`, the oldest first.

@@ -40,7 +40,7 @@ enum Phase {
     /// Compacts until every level is within its size.
     #[default]
     Leveling,
-    /// Moves every level down to the last one, where tombstones end, until at most this number is left.
+    /// Compacts down to the last level, which drops tombstones. The field is the number of tombstones that may remain.
     Reclaiming(u64),
     /// This version needs no compaction.
     Resting(u64),

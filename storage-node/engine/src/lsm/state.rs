@@ -13,7 +13,7 @@ use crate::each::Each;
 use crate::tree::pace;
 use crate::{Budget, EngineError, EngineOptions, WriteBatch};
 
-/// The most memtables that wait for their flush. Writers wait if the active one is full then.
+/// The limit on memtables that wait for a flush. At the limit, writers block once the active memtable is full.
 const SEALED_MAX: usize = 2;
 
 /// The number of runs in level 0 at which compactions stop pausing, shortly before writers would slow down.

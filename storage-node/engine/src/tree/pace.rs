@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// The most runs at which writers do not slow down. An ordinary compaction lets that many pile up.
+/// Writers slow down once level 0 has more runs than this. It can reach this number during an ordinary compaction.
 pub(crate) const FREE_RUNS: usize = 10;
 
 /// The number of runs at which writers are slowest. Fjall stops them at 30.

@@ -5,7 +5,7 @@
 const TOMBSTONES_MIN: u64 = 20_000;
 const TOMBSTONES_MIN_IF_SHORT: u64 = 8;
 
-/// A keyspace is compacted when it has at most this number of rows for each tombstone. A compaction may rewrite the whole keyspace, so it
+/// A keyspace is compacted when its ratio of rows to tombstones falls to this. A compaction may rewrite the whole keyspace, so it
 /// should follow a number of deletions in proportion. On a disk that is short of room, fewer are enough.
 const ROWS_PER_TOMBSTONE: u64 = 4;
 const ROWS_PER_TOMBSTONE_IF_SHORT: u64 = 1_000;

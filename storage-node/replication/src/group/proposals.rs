@@ -13,7 +13,7 @@ const ENTRY_SIZE_BYTES_MAX: usize = 64 << 10;
 /// With this many commands in flight, the next entry waits.
 const WINDOW_COMMANDS: usize = 2;
 
-/// The number of callers in its last round from which a group counts as busy.
+/// A group is busy if its last round had at least this many callers.
 const BUSY_CALLERS: usize = 4;
 
 /// The most commands that the next entry waits for.
@@ -99,7 +99,7 @@ impl<T: Queued> Proposals<T> {
         entry
     }
 
-    /// Notes that an entry with this number of commands has its outcome.
+    /// Notes that an entry has its outcome. `commands` is the number of commands in that entry.
     pub(super) fn settled(&mut self, commands: usize) {
         self.expected = (self.in_flight + self.waiting.len()).min(EXPECTED_MAX);
         self.in_flight -= commands;

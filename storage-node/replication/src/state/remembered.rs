@@ -175,7 +175,7 @@ impl RememberedRequests {
     }
 }
 
-/// Returns how long a request is remembered, given the number of `later` ones.
+/// Returns how long a request is remembered. `later` is the number of newer requests in memory.
 fn kept_for(later: usize) -> Duration {
     if later < REMEMBERED_MAX as usize { REMEMBERED_FOR } else { REMEMBERED_FOR_IF_MANY }
 }

@@ -166,7 +166,7 @@ impl Reshaper {
         let until = deadline.min(self.cluster.deadline_after(FENCED_MAX, 4));
         let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
-            // The target has begun with another migration, or is gone. The next one learns that from its first parcel.
+            // The target belongs to another migration, or is gone. Start anew, so that the first parcel reports the loss.
             Err(Refusal::StaleRoute) => {
                 *turn = None;
                 return Ok(ReshapeAnswer::NotYet);
