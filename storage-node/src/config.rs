@@ -7,7 +7,9 @@ mod access;
 mod backup_store;
 mod backups;
 mod configure;
+mod engine;
 mod mirrors;
+mod quotas;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -27,7 +29,9 @@ pub use self::access::{AccessArgs, AccessOptions};
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
+pub use self::engine::EngineArgs;
 pub use self::mirrors::{MirrorArgs, MirrorSettings};
+pub use self::quotas::QuotaArgs;
 
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
@@ -217,6 +221,9 @@ pub struct DevArgs {
     /// Flags for the memory of requests in flight.
     #[command(flatten)]
     pub memory: MemoryArgs,
+    /// Flags for the memory and threads of the storage engine.
+    #[command(flatten)]
+    pub engine: EngineArgs,
     /// Flags for the console.
     #[command(flatten)]
     pub console: ConsoleArgs,
@@ -255,7 +262,7 @@ pub struct UpkeepArgs {
     /// Seconds for which a shard of a stream stays open before a child shard continues it.
     #[arg(long, env = "STATOR_STREAM_SHARD_SECONDS", default_value_t = 14_400, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub stream_shard_seconds: u64,
-    /// Seconds between two updates of ItemCount and TableSizeBytes.
+    /// The most seconds between two updates of ItemCount and TableSizeBytes. From format level 4 on, they follow within seconds anyway.
     #[arg(long, env = "STATOR_TABLE_SIZE_SECONDS", default_value_t = 21_600, value_parser = clap::value_parser!(u64).range(1..=604_800))]
     pub table_size_seconds: u64,
     /// Seconds for which a node may be unreachable before its replicas are rebuilt on nodes with enough disk space. Use the same on all nodes.
@@ -284,6 +291,9 @@ pub struct UpkeepArgs {
     /// Whether a node with damaged data discards it and rebuilds its replicas from the other nodes, once these have verified theirs.
     #[arg(long, env = "STATOR_SCRUB_REPAIR", default_value_t = true, action = clap::ArgAction::Set)]
     pub scrub_repair: bool,
+    /// Flags for the limits of tables and of the account.
+    #[command(flatten)]
+    pub quotas: QuotaArgs,
 }
 
 impl UpkeepArgs {
@@ -299,6 +309,7 @@ impl UpkeepArgs {
             rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
             archive_every: Duration::from_secs(self.archive_seconds),
             item_collection_bytes: self.item_collection_bytes,
+            quotas: self.quotas.into(),
             scrub: ScrubOptions {
                 period: Duration::from_secs(self.scrub_seconds),
                 repairs: self.scrub_repair,
@@ -388,6 +399,9 @@ pub struct ServeArgs {
     /// Flags for the memory of requests in flight.
     #[command(flatten)]
     pub memory: MemoryArgs,
+    /// Flags for the memory and threads of the storage engine.
+    #[command(flatten)]
+    pub engine: EngineArgs,
     /// Flags for the console.
     #[command(flatten)]
     pub console: ConsoleArgs,

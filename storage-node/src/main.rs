@@ -182,6 +182,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         throttling,
         access,
         memory,
+        engine,
         console,
         backups,
         keys,
@@ -221,6 +222,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         cache_metrics: console.cache_metrics,
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
+        engine,
         throttling,
         unsupported_settings: UnsupportedSettings::Store,
         index_wait: DEV_INDEX_WAIT,
@@ -259,6 +261,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         throttling,
         access,
         memory,
+        engine,
         console,
         backups,
         keys,
@@ -266,14 +269,10 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
     } = args;
     let groups = groups.unwrap_or_else(|| default_groups(sorted.len()));
     let first_store = backups.store().map_or(BackupPlace::None, BackupPlace::Store);
-    let security = match tls_dir {
-        Some(dir) => Security::Tls(dir),
-        None if !has_rpc => Security::Insecure,
-        None => {
-            tracing::warn!(%rpc_listen, "node-to-node RPC has no TLS: anybody who reaches the port can read and write everything");
-            Security::Insecure
-        }
-    };
+    let security = tls_dir.map_or(Security::Insecure, Security::Tls);
+    if has_rpc && matches!(security, Security::Insecure) {
+        tracing::warn!(%rpc_listen, "node-to-node RPC has no TLS: anybody who reaches the port can read and write everything");
+    }
     let names: Vec<&str> = sorted.iter().map(|peer| peer.name.as_str()).collect();
     let rpc_listen = has_rpc.then_some(rpc_listen);
     tracing::info!(
@@ -303,6 +302,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         cache_metrics: console.cache_metrics,
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
+        engine,
         throttling,
         unsupported_settings: UnsupportedSettings::Refuse,
         index_wait: Duration::ZERO,

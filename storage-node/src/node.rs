@@ -129,7 +129,8 @@ impl Node {
         let servers = [("api", access.tls.as_ref()), ("peer", server_tls.as_ref())];
         stator_kit::tls::register_validity(&mut registry, &servers);
         let scrub = Scrub::open(volume.path(), options.upkeep.scrub, &mut registry);
-        let budgets = Budgets::register(options.request_memory_bytes, &mut registry);
+        let engine = options.engine.options();
+        let budgets = Budgets::register(options.request_memory_bytes, &engine, &mut registry);
         let registry = Arc::new(registry);
         let clock = Arc::new(CheckedClock::new(Arc::clone(&seams.clock)));
         let node = Self {

@@ -23,6 +23,7 @@ mod encryption;
 mod findings;
 mod maintenance;
 mod metrics;
+mod moves;
 mod replication;
 mod restore;
 mod restored;
@@ -37,6 +38,7 @@ pub use encryption::{AdoptKeyResponse, EncryptionState, EncryptionStatus, Rotate
 pub use findings::{Action, Commands, Finding, Severity, diagnose};
 pub use maintenance::{Leaving, NotReady, Removal};
 pub use metrics::{MetricsResponse, ProcessMetrics};
+pub use moves::MoveStatus;
 pub use replication::{
     GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, Peer, REPLICATION_PORT,
     RejoinPreview, RejoinPreviewRequest, ReplicaLinkStatus, ReplicationChange, ReplicationStatus,
@@ -68,6 +70,9 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Every replica group.
     pub groups: Vec<GroupStatus>,
+    /// The replicas and partitions that are being copied.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<MoveStatus>,
     /// How many groups lack a caught-up copy.
     pub under_replicated_groups: u32,
     /// How many groups have no leader; 0 from a release that does not report it.

@@ -51,6 +51,29 @@ pub const TABLES_PER_ACCOUNT_MAX: usize = 2_500;
 pub const PROVISIONED_UNITS_MAX: i64 = 40_000;
 /// Read or write units that all provisioned tables of one account may have, by default.
 pub const ACCOUNT_PROVISIONED_UNITS_MAX: i64 = 80_000;
+
+/// The limits that the owner of a cluster sets. Read units and write units count separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quotas {
+    /// The most tables.
+    pub tables: usize,
+    /// The most units of one table or global index: provisioned, warm, or as the limit of on-demand throughput.
+    pub table_units: i64,
+    /// The most provisioned units of all tables and global indexes together. `None` for no limit.
+    pub account_units: Option<i64>,
+}
+
+impl Quotas {
+    /// DynamoDB's defaults, without a limit for the account.
+    pub const DEFAULT: Self = Self {
+        tables: TABLES_PER_ACCOUNT_MAX,
+        table_units: PROVISIONED_UNITS_MAX,
+        account_units: None,
+    };
+    /// No limits, for tables that existed before.
+    pub const NONE: Self = Self { tables: usize::MAX, table_units: i64::MAX, account_units: None };
+}
+
 /// Read units a second that one partition serves at most.
 pub const PARTITION_READ_UNITS_MAX: u32 = 3_000;
 /// Write units a second that one partition serves at most.

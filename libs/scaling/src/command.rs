@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use stator_model::limits::PROVISIONED_UNITS_MAX;
 
 use crate::dimension::{NAMESPACE, uuid};
 use crate::error::require;
@@ -14,9 +13,6 @@ use crate::target::{
     Tracking,
 };
 use crate::{Account, Capacity, Dimension, Error, ErrorCode, Resource, Target, TargetId, Targets};
-
-/// UpdateTable refuses more.
-pub(crate) const UNITS_MAX: u64 = PROVISIONED_UNITS_MAX.unsigned_abs();
 
 /// A change of targets that takes effect as a whole or not at all.
 #[derive(Debug, Serialize, Deserialize)]
@@ -94,6 +90,8 @@ pub struct Context<'a> {
     pub provisioning: &'a dyn Fn(&Resource) -> Provisioning,
     /// The account and Region in the ARNs of the response.
     pub account: Account<'a>,
+    /// The quota of a table. UpdateTable refuses more.
+    pub units_max: u64,
     /// The current time, in milliseconds since 1970.
     pub now_millis: u64,
 }
@@ -251,7 +249,7 @@ impl Edit {
                 )?;
             }
             Self::PutAction(put) => {
-                put.apply(slot.as_mut().ok_or_else(unregistered)?, now_millis)?
+                put.apply(slot.as_mut().ok_or_else(unregistered)?, context.units_max, now_millis)?
             }
             Self::DeleteAction(name) => {
                 slot.as_mut().and_then(|target| target.actions.remove(&name)).ok_or_else(|| {
@@ -305,7 +303,7 @@ impl Register {
         });
         if self.min.is_some() || self.max.is_some() {
             let (min, max) = (self.min.unwrap_or(target.min), self.max.unwrap_or(target.max));
-            check_bounds(Some(min), Some(max))?;
+            check_bounds(Some(min), Some(max), context.units_max)?;
             target.set_bounds(min, max);
         }
         target.suspended = Suspended {
@@ -319,7 +317,7 @@ impl Register {
 }
 
 impl PutAction {
-    fn apply(self, target: &mut Target, now_millis: u64) -> Result<(), Error> {
+    fn apply(self, target: &mut Target, units_max: u64, now_millis: u64) -> Result<(), Error> {
         let held = target.actions.get(&self.name);
         if held.is_none() && target.actions.len() >= ACTIONS_MAX {
             let message = format!("A scalable target can have {ACTIONS_MAX} scheduled actions");
@@ -343,7 +341,7 @@ impl PutAction {
             min.is_some() || max.is_some(),
             "ScalableTargetAction must have MinCapacity or MaxCapacity",
         )?;
-        check_bounds(min, max)?;
+        check_bounds(min, max, units_max)?;
         let created_millis = held.map_or(now_millis, |held| held.created_millis);
         target.actions.insert(self.name, Action { created_millis, timing, min, max, due_millis });
         Ok(())
@@ -366,14 +364,18 @@ impl Target {
     }
 }
 
-pub(crate) fn check_bounds(min: Option<u64>, max: Option<u64>) -> Result<(), Error> {
+pub(crate) fn check_bounds(
+    min: Option<u64>,
+    max: Option<u64>,
+    units_max: u64,
+) -> Result<(), Error> {
     require(
         min.zip(max).is_none_or(|(min, max)| min <= max),
         "Maximum capacity cannot be less than minimum capacity",
     )?;
     require(
-        min.is_none_or(|min| min <= UNITS_MAX),
-        &format!("Minimum capacity cannot be more than the per table maximum of {UNITS_MAX}"),
+        min.is_none_or(|min| min <= units_max),
+        &format!("Minimum capacity cannot be more than the per table maximum of {units_max}"),
     )
 }
 

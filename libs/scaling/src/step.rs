@@ -1,6 +1,6 @@
 //! Fires the scheduled actions that are due, and chooses the capacity of one table or index.
 
-use crate::command::{UNITS_MAX, check_bounds};
+use crate::command::check_bounds;
 use crate::meter::SAMPLES;
 use crate::{Capacity, Kind, Meter, Resource, Target, Targets};
 
@@ -25,14 +25,15 @@ pub fn step(
     targets: &Targets,
     capacity: Option<Capacity>,
     meter: Option<&Meter>,
+    units_max: u64,
     now_millis: u64,
     update: &mut dyn FnMut(Capacity) -> Result<(), String>,
 ) -> Vec<Target> {
     let held = Kind::ALL.iter().filter_map(|kind| targets.get(&resource.dimension(*kind).id()));
     let mut own: Vec<Target> = held.map(|target| Target::clone(target)).collect();
-    own.iter_mut().for_each(|target| target.fire_actions(now_millis));
+    own.iter_mut().for_each(|target| target.fire_actions(units_max, now_millis));
     if let Some(capacity) = capacity {
-        scale(&mut own, capacity, meter, now_millis, update);
+        scale(&mut own, capacity, meter, units_max, now_millis, update);
     }
     own.retain(|target| targets.get(&target.id()).is_none_or(|held| **held != *target));
     own
@@ -43,6 +44,7 @@ fn scale(
     targets: &mut [Target],
     capacity: Capacity,
     meter: Option<&Meter>,
+    units_max: u64,
     now: u64,
     update: &mut dyn FnMut(Capacity) -> Result<(), String>,
 ) {
@@ -50,7 +52,9 @@ fn scale(
     for target in targets {
         let (kind, units) = (target.dimension.kind, capacity.of(target.dimension.kind));
         target.progress.has_fitted |= (target.min..=target.max).contains(&units);
-        if let Some(wish) = target.fit(units).or_else(|| target.track(units, meter?, now)) {
+        if let Some(wish) =
+            target.fit(units).or_else(|| target.track(units, units_max, meter?, now))
+        {
             wanted = wanted.with(kind, wish.units);
             wishes.push((target, wish));
         }
@@ -80,7 +84,7 @@ impl Target {
     }
 
     /// After an outage each overdue action fires once, in the order of their latest runs. So the last one decides.
-    fn fire_actions(&mut self, now: u64) {
+    fn fire_actions(&mut self, units_max: u64, now: u64) {
         let mut due = Vec::new();
         for (name, action) in &mut self.actions {
             let Some(since) = action.due_millis.filter(|due| *due <= now) else { continue };
@@ -98,13 +102,14 @@ impl Target {
                 .collect();
             let (what, min, max) =
                 (named.join(" and "), min.unwrap_or(self.min), max.unwrap_or(self.max));
-            let outcome = match readable.and_then(|()| check_bounds(Some(min), Some(max))) {
-                Ok(()) => {
-                    self.set_bounds(min, max);
-                    Ok(format!("Successfully set {what}"))
-                }
-                Err(error) => Err(format!("Failed to set {what}. Reason: {}", error.message)),
-            };
+            let outcome =
+                match readable.and_then(|()| check_bounds(Some(min), Some(max), units_max)) {
+                    Ok(()) => {
+                        self.set_bounds(min, max);
+                        Ok(format!("Successfully set {what}"))
+                    }
+                    Err(error) => Err(format!("Failed to set {what}. Reason: {}", error.message)),
+                };
             let cause = format!("scheduled action name {name} was triggered");
             self.record(now, format!("Setting {what}"), cause, outcome);
         }
@@ -121,7 +126,7 @@ impl Target {
         Some(Wish { units, cause, is_by_policy: false })
     }
 
-    fn track(&self, units: u64, meter: &Meter, now: u64) -> Option<Wish> {
+    fn track(&self, units: u64, units_max: u64, meter: &Meter, now: u64) -> Option<Wish> {
         let policy = self.policy.as_ref()?;
         let (tracking, id) = (policy.tracking, self.id());
         let share = |percent: f64| units as f64 * percent / 100.0;
@@ -130,7 +135,7 @@ impl Target {
             since.is_none_or(|since| now.saturating_sub(since) >= millis)
         };
         let wish = |rate: f64| Wish {
-            units: units_for(rate, tracking.target_value).clamp(self.min, self.max).min(UNITS_MAX),
+            units: units_for(rate, tracking.target_value).clamp(self.min, self.max).min(units_max),
             cause: format!(
                 "consumption of {rate:.1} units a second triggered policy {}",
                 policy.name

@@ -82,6 +82,7 @@ impl World {
     fn execute(&mut self, command: &Command) -> Result<Value, Error> {
         let command: Command = serde_json::from_value(json!(command)).unwrap();
         let Outcome { changes, former, response } = command.execute(Context {
+            units_max: 40_000,
             targets: &self.targets,
             former: &self.former,
             provisioning: &|resource| match resource.table.as_str() {
@@ -168,7 +169,8 @@ impl World {
             Ok(())
         };
         let meter = is_measured.then_some(&self.meter);
-        for target in step(&orders(), &self.targets, Some(before), meter, now, &mut update) {
+        for target in step(&orders(), &self.targets, Some(before), meter, 40_000, now, &mut update)
+        {
             self.targets.insert(target.id(), Arc::new(target));
         }
     }

@@ -10,8 +10,8 @@ use super::call::Gate;
 
 pub(super) fn limits(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     parse_no_members(gate.body())?;
-    gate.authorize(Operation::DescribeLimits.action(), "*")?;
-    Ok(DescribeLimitsResponse::default().to_json().into())
+    let call = gate.authorize(Operation::DescribeLimits.action(), "*")?;
+    Ok(DescribeLimitsResponse::of(call.database.control.quotas).to_json().into())
 }
 
 /// Answers the address that the client has used for this request.

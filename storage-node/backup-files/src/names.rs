@@ -61,13 +61,29 @@ pub fn lineage_successor(span: &str, partition: u64, successor: u64) -> String {
     format!("{}/{partition}-{successor}.json", lineage(span))
 }
 
+/// The file that names the successor of two merged partitions. Since format level 4.
+///
+/// One file names both, so its loss is noticed. Earlier releases skip this name, and refuse the restore because a file seems missing.
+#[must_use]
+pub fn lineage_merge(span: &str, [first, second]: [u64; 2], successor: u64) -> String {
+    format!("{}/{first}_{second}-{successor}.json", lineage(span))
+}
+
+/// Reverses [`lineage_merge`].
+#[must_use]
+pub fn parse_merge(path: &str) -> Option<([u64; 2], u64)> {
+    let (both, successor) = path.rsplit('/').next()?.strip_suffix(".json")?.split_once('-')?;
+    let (first, second) = both.split_once('_')?;
+    Some(([first.parse().ok()?, second.parse().ok()?], successor.parse().ok()?))
+}
+
 /// The file that says where the changes of a partition end.
 #[must_use]
 pub fn lineage_end(span: &str, partition: u64) -> String {
     format!("{}/{partition}-end.json", lineage(span))
 }
 
-/// The partition in the path of either file, with the successor if it names one.
+/// The partition in a path of [`lineage_successor`] or [`lineage_end`], with the successor if it names one.
 #[must_use]
 pub fn parse_lineage(path: &str) -> Option<(u64, Option<u64>)> {
     let (partition, next) = path.rsplit('/').next()?.strip_suffix(".json")?.split_once('-')?;

@@ -7,7 +7,7 @@ use super::CatalogState;
 /// A cluster aims at so many data groups for each node, and never has more than [`GROUPS_MAX`] (ADR 0014).
 pub const GROUPS_PER_NODE: usize = 2;
 /// The most data groups that a cluster has.
-pub const GROUPS_MAX: usize = 256;
+pub const GROUPS_MAX: usize = 512;
 
 impl CatalogState {
     /// The data groups that are not ending, oldest first.
@@ -36,7 +36,7 @@ impl CatalogState {
     pub fn has_data_in(&self, group: GroupId) -> bool {
         let of_tables = self.tables.values().flat_map(|table| {
             let layout = &table.row.extras.layout;
-            let successors = layout.reshape.iter().flat_map(|row| &row.successors);
+            let successors = layout.reshapes.iter().flat_map(|row| &row.successors);
             let former = layout.former.iter().map(|former| &former.partition);
             table.all_partitions().map(|(_, row)| row).chain(successors).chain(former)
         });

@@ -8,6 +8,7 @@
 
 pub mod backup_keys;
 pub mod bounds;
+pub mod class;
 pub mod deleted;
 #[cfg(any(test, feature = "testing"))]
 pub mod frozen;
@@ -16,6 +17,7 @@ pub mod keyring;
 pub mod life;
 pub mod message;
 mod pace;
+pub mod recent;
 mod refusal;
 pub mod rows;
 pub mod sizes;
@@ -36,12 +38,14 @@ use stator_scaling::{Target, Targets};
 use stator_table::keys::{StorageId, after_prefix};
 use tokio::sync::watch;
 
+use self::class::{COMPRESSION_PREFIX, CompressionRow, compression_key};
 use self::rows::auto_scaling::{
     FORMER_TARGET_PREFIX, TARGET_PREFIX, former_target_key, target_key,
 };
 use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
 use self::rows::keys::{DATA_KEY_PREFIX, DataKeyRow, data_key_key};
+use self::rows::parts::{PART_PREFIX, PartChanges, PartRow, part_id, parts_prefix};
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
@@ -112,6 +116,17 @@ pub struct CatalogState {
     pub files: Arc<BTreeMap<SubjectRow, Arc<FilesRow>>>,
     /// The paired Regions. `None` until the cluster has a certificate authority for replication.
     pub peers: Option<Arc<PeersRow>>,
+    /// How far the existing items of tables are compressed.
+    pub compressions: Arc<BTreeMap<StorageId, Arc<CompressionRow>>>,
+}
+
+impl CatalogState {
+    /// Returns the splits, moves and merges that are under way, each with its table.
+    pub fn reshapes(&self) -> impl Iterator<Item = (&Arc<Table>, &rows::ReshapeRow)> {
+        self.tables
+            .values()
+            .flat_map(|table| table.row.extras.layout.reshapes.iter().map(move |row| (table, row)))
+    }
 }
 
 /// The node's cache of the catalog.
@@ -174,8 +189,8 @@ impl Catalog {
         })
     }
 
-    /// Takes over what the meta group has applied since the last call. That reads one row if nothing has changed, and another
-    /// one if one table has.
+    /// Takes over what the meta group has applied since the last call. That reads one row if nothing has changed, and mostly
+    /// only the changed rows otherwise.
     ///
     /// # Errors
     /// [`CatalogError`]. The cache then stays as it was.
@@ -189,19 +204,19 @@ impl Catalog {
         if counters.version <= held.version {
             return Ok(());
         }
-        let next = match &counters.last_change {
-            LastChange::Table(name) if counters.version == held.version + 1 => {
-                with_table(&held, &*state, name, counters.version)?
+        let dropped_rows = Bytes::from_static(DROPPED_PREFIX);
+        let keys = match Some(counters.last_change).filter(|_| counters.version == held.version + 1)
+        {
+            Some(LastChange::Table(name)) => Some(vec![table_key(&name), dropped_rows]),
+            Some(LastChange::Dropped) => Some(vec![dropped_rows]),
+            Some(LastChange::Rows(keys)) => Some(keys),
+            Some(LastChange::All) | None => {
+                recent::keys_since(&*state, held.version, counters.version)?
             }
-            LastChange::Dropped if counters.version == held.version + 1 => CatalogState {
-                version: counters.version,
-                dropped: Arc::new(dropped(&*state)?),
-                ..(*held).clone()
-            },
-            LastChange::Rows(keys) if counters.version == held.version + 1 => {
-                with_rows(&held, &*state, keys, counters.version)?
-            }
-            _ => whole(&held, &*state, counters.version)?,
+        };
+        let next = match keys {
+            Some(keys) => with_rows(&held, &*state, &keys, counters.version)?,
+            None => whole(&held, &*state, counters.version)?,
         };
         let next = CatalogState { next_partition: counters.next_partition_id.0, ..next };
         *self.current.write() = Arc::new(next);
@@ -233,6 +248,16 @@ fn dropped(state: &dyn EngineSnapshot) -> Result<BTreeMap<StorageId, DroppedRow>
     Ok(rows.into_iter().map(|row| (row.storage_id, row)).collect())
 }
 
+fn groups(state: &dyn EngineSnapshot) -> Result<Arc<BTreeMap<GroupId, GroupRow>>, CatalogError> {
+    let rows: Vec<GroupRow> = rows_of(state, GROUP_PREFIX)?;
+    Ok(Arc::new(rows.into_iter().map(|row| (row.group_id, row)).collect()))
+}
+
+fn nodes(state: &dyn EngineSnapshot) -> Result<Arc<BTreeMap<NodeId, NodeRow>>, CatalogError> {
+    let rows: Vec<NodeRow> = rows_of(state, NODE_PREFIX)?;
+    Ok(Arc::new(rows.into_iter().map(|row| (row.node_id, row)).collect()))
+}
+
 /// Reads all identities. Returns the `Arc` of `held` if none has changed.
 fn identities(
     held: &CatalogState,
@@ -245,28 +270,27 @@ fn identities(
     Ok(Arc::new(rows.into_iter().map(|row| (row.name.clone(), row)).collect()))
 }
 
-/// Returns `held` as `version`, with one table and the dropped rows read anew.
-fn with_table(
-    held: &CatalogState,
+/// Completes the stored row of a table. With `base`, an earlier version, it reads only the parts among the changed `keys`.
+fn with_parts(
+    row: TableRow,
     state: &dyn EngineSnapshot,
-    name: &str,
-    version: u64,
-) -> Result<CatalogState, CatalogError> {
-    let mut tables = (*held.tables).clone();
-    match (read::<TableRow>(state, &table_key(name))?, &held.cluster) {
-        (Some(row), Some(cluster)) => {
-            tables.insert(Arc::from(name), Arc::new(Table::new(row, cluster)));
-        }
-        _ => {
-            tables.remove(name);
-        }
+    base: Option<&TableRow>,
+    keys: &[Bytes],
+) -> Result<TableRow, CatalogError> {
+    if !row.lacks_parts() {
+        return Ok(row);
     }
-    Ok(CatalogState {
-        version,
-        tables: Arc::new(tables),
-        dropped: Arc::new(dropped(state)?),
-        ..held.clone()
-    })
+    let (base, mut changes) =
+        (base.filter(|base| base.storage_id == row.storage_id), PartChanges::new());
+    if base.is_some() {
+        for (id, key) in keys.iter().filter_map(|key| Some((part_id(row.storage_id, key)?, key))) {
+            changes.insert(id, read(state, key)?);
+        }
+    } else {
+        let parts: Vec<PartRow> = rows_of(state, &parts_prefix(row.storage_id))?;
+        changes.extend(parts.into_iter().map(|part| (part.id(), Some(part))));
+    }
+    Ok(row.with_parts(base, changes))
 }
 
 /// Returns `held` as `version`, with the rows at `keys` read anew. For a kind that it does not know, it reads the whole catalog.
@@ -280,10 +304,29 @@ fn with_rows(
     for key in keys {
         let Some((kind, id)) = key.split_first() else { continue };
         match std::slice::from_ref(kind) {
-            TABLE_PREFIX => match std::str::from_utf8(id) {
-                Ok(name) => next = with_table(&next, state, name, version)?,
-                Err(_) => return whole(held, state, version),
-            },
+            TABLE_PREFIX => {
+                let (tables, name) = (Arc::make_mut(&mut next.tables), String::from_utf8_lossy(id));
+                let base = tables.remove(&*name);
+                if let Some((row, cluster)) = read(state, key)?.zip(held.cluster.as_deref()) {
+                    let row = with_parts(row, state, base.as_ref().map(|base| &base.row), keys)?;
+                    tables.insert(Arc::from(name), Arc::new(Table::new(row, cluster)));
+                }
+            }
+            // A change of a part also writes the row of its table.
+            PART_PREFIX => {}
+            DROPPED_PREFIX => next.dropped = Arc::new(dropped(state)?),
+            GROUP_PREFIX => next.groups = groups(state)?,
+            NODE_PREFIX => next.nodes = nodes(state)?,
+            FORMING_KEY => next.forming = read(state, key)?,
+            COMPRESSION_PREFIX => {
+                take_row(
+                    &mut next.compressions,
+                    state,
+                    key,
+                    |row| row.storage_id,
+                    compression_key,
+                )?;
+            }
             IDENTITY_PREFIX => {
                 let (rows, name) =
                     (Arc::make_mut(&mut next.identities), String::from_utf8_lossy(id));
@@ -352,9 +395,9 @@ fn whole(
     version: u64,
 ) -> Result<CatalogState, CatalogError> {
     let cluster = read::<ClusterRow>(state, CLUSTER_KEY)?.map(Arc::new);
-    let tables: Vec<TableRow> = rows_of(state, TABLE_PREFIX)?;
-    let nodes: Vec<NodeRow> = rows_of(state, NODE_PREFIX)?;
-    let groups: Vec<GroupRow> = rows_of(state, GROUP_PREFIX)?;
+    let tables =
+        rows_of(state, TABLE_PREFIX)?.into_iter().map(|row| with_parts(row, state, None, &[]));
+    let tables: Vec<TableRow> = tables.collect::<Result<_, _>>()?;
     let ending: Vec<EndingRow> = rows_of(state, ENDING_PREFIX)?;
     let replacements: Vec<ReplacementRow> = rows_of(state, REPLACEMENT_PREFIX)?;
     let table = |row: TableRow, cluster_row| match held.tables.get_key_value(row.name.as_str()) {
@@ -379,8 +422,9 @@ fn whole(
         forming: read(state, FORMING_KEY)?,
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),
-        nodes: Arc::new(nodes.into_iter().map(|row| (row.node_id, row)).collect()),
-        groups: Arc::new(groups.into_iter().map(|row| (row.group_id, row)).collect()),
+        nodes: nodes(state)?,
+        groups: groups(state)?,
+        compressions: by_id(state, COMPRESSION_PREFIX, |row: &CompressionRow| row.storage_id)?,
         replacements: Arc::new(
             replacements.into_iter().map(|row| (row.name.clone(), row)).collect(),
         ),

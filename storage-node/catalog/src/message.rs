@@ -155,6 +155,14 @@ pub enum DataRequest {
     RegionCall(global::RegionCall),
     /// Carry out each of these writes by itself. Since format level 4.
     Writes(Vec<WriteMessage>),
+    /// Compress the next existing items of a partition. Since format level 4.
+    Compress(SweepMessage),
+    /// Report the sizes of the tables and indexes in a group, as its leader. Since format level 4.
+    GroupSizes(GroupId),
+    /// Load a part of a restore or import for me. Since format level 4.
+    LoadPart(load::PartMessage),
+    /// Fetch or apply changes of another Region for me. Since format level 4.
+    Carry(global::CarryAsk),
 }
 
 /// The answer of another node.
@@ -229,6 +237,10 @@ pub enum DataAnswer {
     RegionCall(Result<Bytes, String>),
     /// To `Writes`: the result of each write, in their order.
     EachWritten(Vec<Result<WriteOutcome, Refusal>>),
+    /// To `LoadPart`.
+    PartLoaded(load::PartAnswer),
+    /// To `Carry` with `Fetch`.
+    Carried(global::CarriedPage),
 }
 
 /// Why a node did not do what it was asked.
@@ -345,7 +357,7 @@ pub struct ControlMessage {
     pub deadline_millis: u32,
 }
 
-/// Asks a leader to encrypt the next existing items of a partition.
+/// Asks a leader to encrypt or compress the next existing items of a partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SweepMessage {
     /// The table's name.

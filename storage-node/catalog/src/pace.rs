@@ -13,6 +13,8 @@ use super::{Catalog, CatalogState};
 
 /// The pause for each row of the catalog: many times as long as all loops together need for one row.
 const PAUSE_PER_ROW: Duration = Duration::from_micros(100);
+/// So many partitions of one table count as a row.
+const PARTITIONS_PER_ROW: usize = 10;
 /// Smaller catalogs get no pause, because their scan costs less than the change that causes it.
 const PACED_ROWS_MIN: usize = 100;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -20,7 +22,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 impl CatalogState {
     /// The shortest time between two scans that changes cause.
     pub fn scan_pause(&self) -> Duration {
-        scan_pause(self.tables.len() + self.backups.len() + self.jobs.len())
+        let partitions: usize = self
+            .tables
+            .values()
+            .map(|table| table.row.partition_count() / PARTITIONS_PER_ROW)
+            .sum();
+        scan_pause(partitions + self.tables.len() + self.backups.len() + self.jobs.len())
     }
 }
 

@@ -8,6 +8,7 @@
 //! 0x04 | group id 4             GroupRow       replicas of a data group
 //! 0x05 | table name             TableRow       a table and its partitions, see `tables.rs`
 //! 0x06 | storage id 8           DroppedRow     a table whose data is still being removed
+//! 0x07 | storage id 8 | part    PartRow        a partition of a table, see `parts.rs`
 //! 0x08                          PeersRow       paired Regions, see `global.rs`
 //! 0x09 | storage id 8           DataKeyRow     a wrapped data key, see `keys.rs`
 //! 0x0a                          FormatsRow     the level of the formats; none: the first
@@ -16,6 +17,8 @@
 //! 0x10 | node name              nodes that joined, left or were replaced, see `replacements.rs`
 //! 0x11                          FormingRow     a new group, see `layout.rs`
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
+//! 0x13 | slot 1                 RecentRow      the keys of a recent change, see `../recent.rs`
+//! 0x14 | storage id 8           CompressionRow see `../class.rs`
 //! 0x18, 0x19                    the backup store, see `store.rs`
 //! 0x1a | name                   an identity, see `identities.rs`
 //! 0x1d | target id 16           Target         a scalable target, see `auto_scaling.rs`
@@ -36,6 +39,7 @@ pub mod identities;
 pub mod keys;
 mod layout;
 mod older;
+pub(crate) mod parts;
 mod replacements;
 mod store;
 mod table_parts;
@@ -88,7 +92,6 @@ const NODE: u8 = 0x03;
 const GROUP: u8 = 0x04;
 const TABLE: u8 = 0x05;
 const DROPPED: u8 = 0x06;
-// 0x07 is reserved, see ADR 0024.
 const FORMATS: u8 = 0x0a;
 
 /// A row that cannot be read.

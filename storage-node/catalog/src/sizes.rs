@@ -58,8 +58,8 @@ impl Sizes {
     /// Counts more items.
     pub fn add(&mut self, storage_id: StorageId, more: Size) {
         let size = self.0.entry(storage_id).or_default();
-        size.items += more.items;
-        size.bytes += more.bytes;
+        size.items = size.items.saturating_add(more.items);
+        size.bytes = size.bytes.saturating_add(more.bytes);
     }
 
     /// Completes the count of a node with estimates for the partitions that it does not hold.

@@ -43,16 +43,36 @@ impl CatalogState {
         backups.any(|row| row.table_id == table_id && row.state == BackupStateRow::Creating)
     }
 
-    /// Whether a backup, a comparison or a recovery copy is reading the table. Its partitions must stay in place until that ends.
+    /// Whether a backup, a comparison or a recovery copy is reading the table. Its partitions must not merge until that ends.
     pub fn is_being_copied(&self, table: &Table) -> bool {
         let id = table.row.table_id;
         let span = self.archives.get(&id).and_then(|archive| archive.open_span());
-        let is_compared = self.jobs.get(&LoadId::of_restore(id)).is_some_and(|job| {
-            matches!(job.state, JobStateRow::Done { comparison, .. } if comparison.is_running())
-        });
         self.is_backed_up(id)
-            || is_compared
+            || self.is_compared(id)
             || span.is_some_and(|span| span.copying_millis.is_some())
+    }
+
+    /// Whether all partitions of the table must stay in place. From format level 4 on, a copy follows splits and moves.
+    pub fn is_pinned(&self, table: &Table) -> bool {
+        match self.formats.level >= stator_formats::FormatLevel::PARTITION_ROWS {
+            true => self.is_compared(table.row.table_id),
+            false => self.is_being_copied(table),
+        }
+    }
+
+    /// Whether a copy may take the table's partitions as they are: no hand-over is under way that it could not follow.
+    pub fn may_begin_copy(&self, table: &Table) -> bool {
+        let follows = self.formats.level >= stator_formats::FormatLevel::PARTITION_ROWS;
+        let mut reshapes = table.row.extras.layout.reshapes.iter();
+        reshapes.all(|row| {
+            row.step == super::rows::StepRow::Preparing || (follows && row.sources.len() == 1)
+        })
+    }
+
+    fn is_compared(&self, table_id: TableId) -> bool {
+        self.jobs.get(&LoadId::of_restore(table_id)).is_some_and(|job| {
+        matches!(job.state, JobStateRow::Done { comparison, .. } if comparison.is_running())
+    })
     }
 
     /// Returns all exports, all imports or all bulk puts.

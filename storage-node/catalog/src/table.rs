@@ -52,6 +52,8 @@ pub struct Table {
     /// Set by the first request.
     pub counters: OnceLock<TableCounters>,
     rules: OnceLock<TableRules>,
+    /// The position of each partition in its list, sorted by id.
+    positions: OnceLock<Vec<(crate::PartitionId, usize)>>,
 }
 
 impl Table {
@@ -71,6 +73,7 @@ impl Table {
             global_indexes,
             counters: OnceLock::new(),
             rules: OnceLock::new(),
+            positions: OnceLock::new(),
         }
     }
 
@@ -168,11 +171,22 @@ impl Table {
 
     /// The partition of the table or of a global index that `route` names. `None` if it is not there or has another epoch.
     pub fn partition_at(&self, route: Route) -> Option<&PartitionRow> {
-        let partitions = if route.storage_id == self.row.storage_id {
-            &self.row.partitions
-        } else {
-            &self.global_index_row(route.storage_id)?.partitions
-        };
+        /// In a shorter list, a search is as fast as a lookup.
+        const SEARCHED_MAX: usize = 32;
+        let mut partitions = self.row.partitions_of(route.storage_id);
+        if partitions.len() > SEARCHED_MAX {
+            let positions = self.positions.get_or_init(|| {
+                let lists = self.row.owners().map(|owner| self.row.partitions_of(owner));
+                let mut positions = Vec::from_iter(
+                    lists.flat_map(|list| list.iter().map(|row| row.partition_id).zip(0..)),
+                );
+                positions.sort_unstable();
+                positions
+            });
+            let (_, at) =
+                *positions.get(positions.partition_point(|(id, _)| *id < route.partition_id))?;
+            partitions = partitions.get(at..=at)?;
+        }
         partitions.iter().find(|partition| {
             partition.partition_id == route.partition_id
                 && partition.group_id == route.group_id

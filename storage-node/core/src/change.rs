@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::message::{ControlMessage, ControlOperation, Refusal};
+use stator_catalog::recent::logged_writes;
 use stator_catalog::rows::{
     CLUSTER_KEY, COUNTERS_KEY, ClusterRow, CountersRow, FORMATS_KEY, FormatsRow, GroupRow,
     LastChange, NodeExtras, NodeRow, Row, TableRow, group_key, node_key, table_key,
@@ -125,8 +126,12 @@ impl Cluster {
         };
         counters.version += 1;
         counters.last_change = change.last_change;
-        let mut writes = change.writes;
-        writes.push(catalog_write(Bytes::from_static(COUNTERS_KEY), &counters));
+        let writes = logged_writes(
+            &self.catalog.current(),
+            &*self.engine.snapshot(),
+            change.writes,
+            counters,
+        )?;
         let entry = Entry {
             request_id: Some(request_id),
             ..Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()))

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use stator_model::limits::Quotas;
+
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// How often a node does its background work, and how long it keeps records of streams.
@@ -15,7 +17,7 @@ pub struct Upkeep {
     pub expiry_scan: Duration,
     /// Pause between two measurements for auto scaling.
     pub auto_scaling: Duration,
-    /// Pause between two counts of the items of all tables.
+    /// The longest pause between two updates of the sizes of all tables.
     pub table_sizes: Duration,
     /// After a node has been away for this long, other nodes get its replicas.
     pub rebuild_after: Duration,
@@ -36,6 +38,8 @@ pub struct Upkeep {
     pub scrub: ScrubOptions,
     /// When partitions split, move and merge.
     pub partitions: PartitionLimits,
+    /// The limits of tables and of the account.
+    pub quotas: Quotas,
     /// What expiry and retention do after the clock has jumped forward.
     pub after_clock_jump: AfterClockJump,
 }
@@ -67,6 +71,7 @@ impl Default for Upkeep {
             global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),
             partitions: PartitionLimits::default(),
+            quotas: Quotas::DEFAULT,
             after_clock_jump: AfterClockJump::Wait,
         }
     }

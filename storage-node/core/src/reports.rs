@@ -26,7 +26,7 @@ const REPLICAS: usize = 3;
 type Unreported = Result<(Standing, Details), Option<String>>;
 
 impl Cluster {
-    /// A group with fewer voters is under-replicated. A growing cluster adds replicas to one group at a time.
+    /// A group with fewer voters is under-replicated. A growing cluster adds replicas to a few groups at a time.
     pub fn replicas_min(&self) -> usize {
         let staying = self.nodes().iter().filter(|node| !node.extras.is_leaving).count();
         if staying >= REPLICAS { REPLICAS } else { 1 }
@@ -45,7 +45,7 @@ impl Cluster {
             wanted.iter().map(|(id, voters)| (*id, self.leaderless(*id, voters))).collect();
         let state = self.catalog.current();
         let (mut voters, mut master_keys) = (BTreeMap::new(), Vec::new());
-        let mut nodes = Vec::new();
+        let (mut nodes, mut moves) = (Vec::new(), Vec::new());
         let mut silent = Vec::new();
         let mut stalled = BTreeSet::new();
         for (node, report) in known.iter().zip(reports) {
@@ -56,6 +56,7 @@ impl Cluster {
                     }
                     stalled.extend(report.stalled.iter().map(|group| (*group, node.name.as_str())));
                     nodes.push(report.node);
+                    moves.extend(report.moves);
                     master_keys.push((node.name.as_str(), report.master_keys));
                     let led = report.led.into_iter().map(|group| (GroupId(group.group_id), group));
                     groups.extend(led.filter(|(id, _)| !state.has_ended(*id)));
@@ -110,6 +111,7 @@ impl Cluster {
             account_id: founding.account_id.clone(),
             nodes,
             groups,
+            moves,
             format_level: self.format_level().number(),
             // See `Backups::backup_store_status`.
             backup_store: None,

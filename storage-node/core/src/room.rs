@@ -51,6 +51,9 @@ pub trait ArchiveLineage: Send + Sync {
     /// Whether the backup store names the groups that the table has now. True for a table without an archive.
     fn store_knows_groups(&self, state: &CatalogState, table: &Table) -> bool;
 
+    /// Returns the partitions that this node is having copied for backups. A hand-over would restart their copies.
+    fn partitions_being_copied(&self) -> std::collections::BTreeSet<stator_catalog::PartitionId>;
+
     /// Writes the files that name the successors, if the changes of the sources are archived.
     fn note_successors<'a>(
         &'a self,

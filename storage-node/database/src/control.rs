@@ -21,6 +21,7 @@ use stator_global::plan::plan_global;
 use stator_identities as identities;
 use stator_membership::{join_plan, leave_plan, node_plan, replace_plan};
 use stator_model::error::ApiError;
+use stator_model::limits::Quotas;
 use stator_model::operations::UpdateTableRequest;
 use stator_model::table::table_name_of;
 use stator_replication::GroupId;
@@ -36,6 +37,8 @@ pub struct Control {
     encryption: Arc<Encryption>,
     global: Arc<GlobalTables>,
     unsupported_settings: UnsupportedSettings,
+    /// The limits of tables and of the account, as this node's flags set them.
+    pub quotas: Quotas,
 }
 
 impl Control {
@@ -45,6 +48,7 @@ impl Control {
         encryption: &Arc<Encryption>,
         global: &Arc<GlobalTables>,
         unsupported_settings: UnsupportedSettings,
+        quotas: Quotas,
     ) -> Arc<Self> {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
@@ -52,6 +56,7 @@ impl Control {
             encryption: Arc::clone(encryption),
             global: Arc::clone(global),
             unsupported_settings,
+            quotas,
         })
     }
 
@@ -89,6 +94,7 @@ impl Control {
                     unsupported_settings: self.unsupported_settings,
                     is_alone: self.cluster.is_alone(),
                     sizes: &sizes,
+                    quotas: self.quotas,
                     backups: unavailable.as_ref().map_or(Ok(()), Err),
                 };
                 plan_operation(planner, message.operation, &message.body, state, counters)
@@ -144,9 +150,7 @@ fn plan_operation(
         ControlOperation::JoinNode => join_plan::plan(body, state, cluster, counters),
         ControlOperation::SetLeaving => leave_plan::plan(body, state),
         ControlOperation::Identities => identities::plan::plan(body, state),
-        ControlOperation::AutoScaling => {
-            auto_scaling::plan::command(body, state, cluster, planner.now_millis)
-        }
+        ControlOperation::AutoScaling => auto_scaling::plan::command(planner, body, state, cluster),
         ControlOperation::Global => plan_global(planner, body, state, cluster, counters),
         ControlOperation::UpdateNode => node_plan::plan(body, state),
         ControlOperation::Keys => Err(ApiError::internal("the room for encryption plans this")),

@@ -175,8 +175,14 @@ impl Database {
         let scrubber = Scrubber::new(core, &health);
         let rollbacks = Rollbacks::new(core, &health, &scrubber, &membership);
         let encryption = rooms.add(Encryption::new(core, upkeep, metrics.encryption));
-        let control =
-            Control::new(core, &archive, &encryption, &global, options.unsupported_settings);
+        let control = Control::new(
+            core,
+            &archive,
+            &encryption,
+            &global,
+            options.unsupported_settings,
+            upkeep.quotas,
+        );
         let status = rooms.add(Arc::new(Status {
             cluster: Arc::clone(core),
             archive: Arc::clone(&archive),

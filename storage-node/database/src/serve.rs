@@ -7,6 +7,7 @@ use stator_catalog::message::archive::{ArchiveAnswer, ArchiveRequest};
 use stator_catalog::message::figures::{FiguresAnswer, FiguresRequest};
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
 use stator_core::routing::deadline_in;
+use stator_encryption::sweep::Sweep;
 use stator_kit::task::boxed;
 use stator_replication::rpc::RpcError;
 
@@ -109,8 +110,18 @@ impl Database {
                 self.reshape.reshape_as_leader(&ask, deadline).await.map(DataAnswer::Reshape)
             }
             DataRequest::Sweep(ask) => {
-                self.encryption.sweep_as_leader(&ask).await.map(DataAnswer::Swept)
+                self.encryption.sweep_as_leader(&ask, Sweep::Encrypt).await.map(DataAnswer::Swept)
             }
+            DataRequest::Compress(ask) => {
+                self.encryption.sweep_as_leader(&ask, Sweep::Compress).await.map(DataAnswer::Swept)
+            }
+            DataRequest::GroupSizes(group) => {
+                self.sizes.sizes_as_leader(group).map(DataAnswer::TableSizes)
+            }
+            DataRequest::LoadPart(ask) => {
+                Ok(DataAnswer::PartLoaded(Arc::clone(backups).load_for_leader(ask).await))
+            }
+            DataRequest::Carry(ask) => self.global.carry_for_leader(ask).await,
             DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
             DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,
             DataRequest::ScalingUpdate(id) => {

@@ -17,7 +17,7 @@ use crate::lsm::{self, LsmEngine};
 use crate::tree::files::io_error;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    FjallEngine, Keyspace, ScanIterator, WriteBatch,
+    FjallEngine, IsCold, Keyspace, ScanIterator, WriteBatch,
 };
 
 const WRITERS_END_WITHIN: Duration = Duration::from_millis(100);
@@ -290,6 +290,10 @@ impl Engine for DiskEngine {
     fn set_short_of_room(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::SeqCst);
         self.serving().set_short_of_room(is_short);
+    }
+
+    fn set_cold(&self, is_cold: IsCold) {
+        self.serving().set_cold(is_cold);
     }
 
     fn compaction_size_bytes(&self) -> u64 {

@@ -41,11 +41,24 @@ pub struct EngineOptions {
     pub cache_size_bytes: u64,
     /// The most bytes of rows that are written before a flush begins. Each flush begins at a random size from half of this on.
     pub memtable_size_bytes_max: u64,
+    /// The threads that compact, 1 to 3. Each keyspace belongs to one of them.
+    pub compaction_threads: u32,
     /// A random number that differs between nodes.
     pub seed: u64,
     /// Paces flushes and compactions.
     pub budget: Budget,
 }
+
+impl EngineOptions {
+    /// Returns the memory of the full cache, the active memtable and two that wait for their flush.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.cache_size_bytes + 3 * self.memtable_size_bytes_max
+    }
+}
+
+/// Tells whether a key of [`Keyspace::Items`] is rarely read, see [`Engine::set_cold`].
+pub type IsCold = std::sync::Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
 impl Default for EngineOptions {
     /// Fits a pod of 512 MiB.
@@ -53,6 +66,7 @@ impl Default for EngineOptions {
         Self {
             cache_size_bytes: 64 << 20,
             memtable_size_bytes_max: 32 << 20,
+            compaction_threads: 1,
             seed: 0,
             budget: Budget::default(),
         }
@@ -275,6 +289,9 @@ pub trait Engine: Send + Sync + 'static {
     ) -> Result<(), EngineError> {
         Ok(())
     }
+
+    /// Names the items that are rarely read, so that they do not push others out of the cache. A scan goes by its lower bound.
+    fn set_cold(&self, _is_cold: IsCold) {}
 
     /// Tells the engine whether the disk is short of room. If it is, the engine first of all frees the space of deleted rows.
     fn set_short_of_room(&self, _is_short: bool) {}

@@ -32,7 +32,7 @@ use crate::tree::files::io_error;
 use crate::tree::{space, verify};
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    Keyspace, ScanIterator, WriteBatch, is_empty_range,
+    IsCold, Keyspace, ScanIterator, WriteBatch, is_empty_range,
 };
 
 /// A larger batch would hold up the caller's thread for more than a fraction of a millisecond.
@@ -55,11 +55,18 @@ impl LsmEngine {
         let trees = Arc::new(Trees::open(directory, options, &core)?);
         let mut engine = Self { core, trees, threads: Vec::new() };
         engine.spawn("engine flush", flush::run)?;
-        engine.spawn("engine compact", compact::run)?;
+        for keyspaces in compact::keyspaces_of_threads(options.compaction_threads) {
+            engine
+                .spawn("engine compact", move |core, trees| compact::run(core, trees, keyspaces))?;
+        }
         Ok(engine)
     }
 
-    fn spawn(&mut self, name: &str, run: fn(&Arc<Core>, &Trees)) -> Result<(), EngineError> {
+    fn spawn(
+        &mut self,
+        name: &str,
+        run: impl FnOnce(&Arc<Core>, &Trees) + Send + 'static,
+    ) -> Result<(), EngineError> {
         let (core, trees) = (Arc::clone(&self.core), Arc::clone(&self.trees));
         let run = move || {
             // Otherwise writers would wait for this thread for ever.
@@ -108,7 +115,12 @@ impl Engine for LsmEngine {
         lower: Bound<&[u8]>,
         upper: Bound<&[u8]>,
     ) -> ScanIterator<'static> {
-        Snapshot::of(self.core.view()).rows(keyspace, lower, upper, Direction::Forward)
+        Snapshot::of(Arc::new(self.core.view().all_cold())).rows(
+            keyspace,
+            lower,
+            upper,
+            Direction::Forward,
+        )
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
@@ -163,12 +175,19 @@ impl Engine for LsmEngine {
         self.core.set_short(is_short);
     }
 
+    fn set_cold(&self, is_cold: IsCold) {
+        self.core.set_cold(is_cold);
+    }
+
     fn compaction_size_bytes(&self) -> u64 {
         let view = self.core.view();
-        let sizes =
-            view.tables.iter().map(|tables| space::compaction_size_bytes(&tables.level_sizes));
-        // One compaction runs at a time, and a flush beside it.
-        sizes.max().unwrap_or_default() + view.unflushed_size_bytes()
+        let size = |keyspace: &Keyspace| {
+            space::compaction_size_bytes(&view.tables.of(*keyspace).level_sizes)
+        };
+        // Each thread runs one compaction at a time, and a flush runs beside them.
+        let threads = compact::keyspaces_of_threads(self.core.compaction_threads).iter();
+        threads.filter_map(|keyspaces| keyspaces.iter().map(size).max()).sum::<u64>()
+            + view.unflushed_size_bytes()
     }
 
     fn files(&self) -> Vec<EngineFile> {

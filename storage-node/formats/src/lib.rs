@@ -68,6 +68,14 @@ impl FormatLevel {
     pub const ONE_JOURNAL: Self = Self(4);
     /// Data keys and images are bound to their tables, and data keys can be rotated (ADR 0042).
     pub const BOUND_KEYS: Self = Self(4);
+    /// Partitions have catalog rows of their own, several of one table change at once, and a move survives a change of leader (ADR 0057).
+    pub const PARTITION_ROWS: Self = Self(4);
+    /// Each write updates the item count and size of its partition (ADR 0058).
+    pub const TALLIES: Self = Self(4);
+    /// The items of tables of the class `STANDARD_INFREQUENT_ACCESS` are compressed (ADR 0058).
+    pub const COMPRESSED_ITEMS: Self = Self(4);
+    /// The leader of the meta group has other nodes load files and fetch the changes of other Regions (ADR 0057).
+    pub const DELEGATION: Self = Self(4);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.

@@ -12,6 +12,7 @@ use stator_types::Hlc;
 use super::collections::Growth;
 use super::guard::Known;
 use super::state::is_deletion_mark;
+use super::tally::Tallied;
 
 /// Everything that one log entry writes.
 ///
@@ -25,6 +26,7 @@ pub struct Changes {
     /// Partitions that the group holds from this entry on.
     pub(super) opened: Vec<Opened>,
     pub(super) written: Vec<WrittenPartition>,
+    pub(super) tallied: Vec<Tallied>,
     /// What the entry adds to item collections.
     pub growths: Vec<Growth>,
 }
@@ -71,6 +73,7 @@ impl Changes {
         self.writes.extend(other.writes);
         self.appends.extend(other.appends);
         self.growths.extend(other.growths);
+        self.tallied.extend(other.tallied);
         for opened in other.opened {
             if self.opened.iter().all(|held| held.partition_id != opened.partition_id) {
                 self.opened.push(opened);

@@ -222,6 +222,11 @@ impl Leader {
         deadline: Instant,
     ) -> Result<T, Refusal> {
         entry.changes.check_not_ended(|partition_id| self.known(partition_id))?;
+        if self.local.replica.handle.has_counters()
+            || entry.changes.has_begun_counter(self.engine())?
+        {
+            entry.changes.write_counters(self.engine())?;
+        }
         let opened = std::mem::take(&mut entry.changes.opened);
         entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
         let growths = std::mem::take(&mut entry.changes.growths);

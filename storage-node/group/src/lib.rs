@@ -8,7 +8,7 @@
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
-//! - [`collections`]: the sizes of item collections.
+//! - [`collections`], [`tally`]: the sizes of item collections and of partitions.
 //! - [`close`]: until when nothing will change any more.
 //! - [`archive`], `tasks`: how far the group's archive is, and the background work that ends with the group.
 //! - [`state`], [`transaction_rows`], `outcome`, `purge`: what the group keeps on disk beside items, and its removal.
@@ -33,6 +33,7 @@ mod purge;
 pub mod replica;
 pub mod stage;
 pub mod state;
+pub mod tally;
 mod tasks;
 pub mod transaction_rows;
 mod versions;

@@ -1,18 +1,21 @@
 //! Tracks the keys that a migration still has to send while clients keep writing.
 //!
 //! It scans the items once. A key that is written after the scan has passed it is sent again, with the value that it has then.
-//! All this is in memory: another leader cannot continue the migration.
+//! All this is in memory. So another leader first compares what the target has with its own items, and sends only what differs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use stator_engine::{Direction, Engine, EngineError, Keyspace};
+use stator_engine::{Direction, Engine, EngineError, EngineSnapshot, Keyspace};
 use stator_replication::{EngineWrite, PartitionId};
-use stator_table::keys::{KeyRange, borrowed};
+use stator_table::keys::{KeyRange, borrowed, epoch_of, in_epoch, set_epoch};
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
 const PARCEL_KEYS_MAX: usize = 1_024;
@@ -42,6 +45,9 @@ pub struct Watch(RwLock<Weak<Written>>);
 struct Written {
     ranges: Vec<KeyRange>,
     keys: Mutex<Keys>,
+    /// The bytes that the scan has passed, and when it began.
+    passed_bytes: AtomicU64,
+    began: Instant,
 }
 
 /// The written keys that wait to be sent again, up to a limit on their bytes.
@@ -64,6 +70,8 @@ pub struct Unsent {
     written: Arc<Written>,
     /// What the scan has not passed.
     unread: VecDeque<KeyRange>,
+    /// In so many of the first ranges of `unread`, the target may have items from an earlier migration.
+    uncompared: usize,
     /// The keys of the last parcel, until it has arrived.
     in_flight: Vec<Bytes>,
     /// Whether the writes of clients took more than half of the last parcel, and so slowed the scan.
@@ -77,7 +85,7 @@ pub struct Migration {
     pub reshape: PartitionId,
     /// The term of the leader that began the migration.
     pub term: u64,
-    /// A random number by which the target tells this migration from earlier ones.
+    /// The number by which the target tells this migration from earlier ones.
     pub id: u64,
     /// How many parcels were sent.
     pub parcels: u64,
@@ -96,9 +104,20 @@ impl Watch {
     /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
     pub fn begin(&self, ranges: Vec<KeyRange>) -> Unsent {
         let unread = ranges.iter().cloned().collect();
-        let written = Arc::new(Written { ranges, keys: Mutex::default() });
+        let written = Arc::new(Written {
+            ranges,
+            keys: Mutex::default(),
+            passed_bytes: AtomicU64::new(0),
+            began: Instant::now(),
+        });
         *self.0.write() = Arc::downgrade(&written);
-        Unsent { written, unread, in_flight: Vec::new(), is_crowded: false }
+        Unsent { written, unread, uncompared: 0, in_flight: Vec::new(), is_crowded: false }
+    }
+
+    /// Returns the bytes that the running migration has passed, and the time since it began.
+    pub fn progress(&self) -> Option<(u64, Duration)> {
+        let written = self.0.read().upgrade()?;
+        Some((written.passed_bytes.load(Ordering::Relaxed), written.began.elapsed()))
     }
 
     /// Returns a guard that reports the written keys to the running migration when it is dropped. `None` without a migration.
@@ -135,6 +154,62 @@ impl Keys {
 }
 
 impl Unsent {
+    /// Makes the scan wait until all ranges are compared with the target. Call it before the first parcel.
+    pub fn compare_first(&mut self) {
+        self.uncompared = self.unread.len();
+    }
+
+    /// Returns the range that the target has to [`list`] next. `None` once all are compared.
+    pub fn uncompared(&self) -> Option<&KeyRange> {
+        self.unread.get(self.uncompared.checked_sub(1)?)
+    }
+
+    /// Takes the target's list of [`Self::uncompared`]. The scan skips up to its last key, and the keys that differ are sent.
+    pub fn compare(
+        &mut self,
+        engine: &dyn Engine,
+        listed: Vec<(Bytes, u64)>,
+    ) -> Result<(), EngineError> {
+        let Some(range) = self.uncompared.checked_sub(1).and_then(|at| self.unread.get_mut(at))
+        else {
+            return Ok(());
+        };
+        let mut listed =
+            BTreeMap::from_iter(listed.into_iter().filter(|(key, _)| is_in([&*range], key)));
+        let Some(mut last) = listed.keys().next_back().cloned() else {
+            self.uncompared -= 1;
+            return Ok(());
+        };
+        let mut differing = Vec::new();
+        for row in engine.scan(
+            Keyspace::Items,
+            borrowed(range).0,
+            Bound::Included(&last.clone()),
+            Direction::Forward,
+        ) {
+            let (key, value) = row?;
+            self.written
+                .passed_bytes
+                .fetch_add((key.len() + value.len()) as u64, Ordering::Relaxed);
+            if listed.remove(&key) != Some(xxh3_64(&value)) {
+                differing.push(Bytes::copy_from_slice(&key));
+            }
+            if differing.len() >= PARCEL_KEYS_MAX {
+                last = key;
+                break;
+            }
+        }
+        range.0 = Bound::Excluded(last.to_vec());
+        let deleted = listed.into_keys().filter(|key| *key <= last);
+        self.written.keys.lock().extend(differing.into_iter().chain(deleted));
+        Ok(())
+    }
+
+    /// Whether enough keys wait to fill a parcel.
+    pub fn has_full_parcel(&self) -> bool {
+        self.written.keys.lock().waiting.len() >= PARCEL_KEYS_MAX
+    }
+
     /// Whether the set of written keys overflowed, which invalidates the migration.
     pub fn has_overflowed(&self) -> bool {
         self.written.keys.lock().has_overflowed
@@ -179,7 +254,7 @@ impl Unsent {
             entries.push((key, value));
         }
         self.is_crowded = entries.len() > PARCEL_KEYS_MAX / 2 || size_bytes > size_bytes_max / 2;
-        while let Some(range) = self.unread.front_mut() {
+        while let Some(range) = self.unread.front_mut().filter(|_| self.uncompared == 0) {
             let from = range.clone();
             let (lower, upper) = borrowed(&from);
             for row in engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
@@ -190,6 +265,9 @@ impl Unsent {
                 range.0 = Bound::Excluded(key.to_vec());
                 self.in_flight.push(key.clone());
                 size_bytes += key.len() + value.len();
+                self.written
+                    .passed_bytes
+                    .fetch_add((key.len() + value.len()) as u64, Ordering::Relaxed);
                 entries.push((key, Some(value)));
             }
             self.unread.pop_front();
@@ -201,6 +279,37 @@ impl Unsent {
     pub fn arrived(&mut self) {
         self.in_flight.clear();
     }
+}
+
+/// Returns the first items that a target in `epoch` has of the sources' `range`: the key in the sources, and a hash of the value.
+pub fn list(
+    state: &dyn EngineSnapshot,
+    mut range: KeyRange,
+    epoch: u64,
+    size_bytes_max: usize,
+) -> Result<Vec<(Bytes, u64)>, EngineError> {
+    /// The most bytes of values that one list reads.
+    const READ_BYTES_MAX: usize = 2 << 20;
+    let mut source_epoch = epoch;
+    for bound in [&mut range.1, &mut range.0] {
+        if let Bound::Included(key) | Bound::Excluded(key) = bound {
+            source_epoch = epoch_of(key);
+            set_epoch(key, epoch);
+        }
+    }
+    let ((lower, upper), mut listed, mut size_bytes, mut read_bytes) =
+        (borrowed(&range), Vec::new(), 0, 0);
+    for row in
+        state.scan(Keyspace::Items, lower, upper, Direction::Forward).take(4 * PARCEL_KEYS_MAX)
+    {
+        let (key, value) = row?;
+        (size_bytes, read_bytes) = (size_bytes + key.len(), read_bytes + value.len());
+        listed.push((in_epoch(key, source_epoch), xxh3_64(&value)));
+        if size_bytes >= size_bytes_max || read_bytes >= READ_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(listed)
 }
 
 fn is_in<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>, key: &[u8]) -> bool {

@@ -22,6 +22,7 @@ use super::collections::Growth;
 use super::guard::Known;
 use super::leader::{Leader, LogTarget};
 use super::state::{deletion_mark, partition_opened};
+use super::tally::count_of;
 use super::versions::tombstone_write;
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
@@ -158,7 +159,7 @@ impl Checked {
             }
         };
         // A table gets its key together with a new version of its readers, so this catalog has the key.
-        let key = catalog.table_key(table.storage_id())?;
+        let key = catalog.table_key(table.storage_id())?.compressing(catalog.compresses(&table));
         let (partition, wall_time) = (self.partition.clone(), self.wall_time);
         Ok(LedPartition { table, readers, key, partition, is_new, wall_time })
     }
@@ -183,12 +184,14 @@ impl Checked {
             let readers: Arc<ReadersRow> = Arc::default();
             let row = partition_opened(&self.partition, storage_id, Vec::new(), &readers);
             changes.opened.push(opened(&self.partition, readers, row));
+            changes.tally_is_exact(self.partition.partition_id);
         }
         changes
     }
 
     fn changes(&self, writes: Vec<EngineWrite>) -> Changes {
-        let mut changes = Changes { writes, ..Changes::default() };
+        let mut changes = Changes::default();
+        changes.write_blind(self.partition.partition_id, writes);
         changes.note_written(self.partition.partition_id, Hlc::ZERO);
         changes
     }
@@ -264,6 +267,8 @@ impl LedPartition {
             ));
         }
         let value = stored.as_ref().map(|stored| stored.as_bytes().clone());
+        let growth = count_of(value.as_ref()).minus(count_of(change.old.map(StoredItem::as_bytes)));
+        out.changes.tally(self.partition.partition_id, self.table.storage_id(), growth);
         out.changes.writes.push(EngineWrite {
             keyspace: Keyspace::Items,
             key: change.key.clone(),
@@ -289,14 +294,14 @@ impl LedPartition {
                 trailer,
             };
             let changes::Owed { writes, appends, index_units } = owed(change, &readers)?;
-            out.changes.writes.extend(writes);
+            out.changes.write_blind(self.partition.partition_id, writes);
             out.changes.appends = appends;
             out.index_units = index_units;
         }
         Ok(out)
     }
 
-    /// Puts stored items under their keys, and tells no reader.
+    /// Puts stored items under their keys. It tells no reader, and does not change the tally.
     pub fn puts(&self, items: impl Iterator<Item = (Bytes, Bytes)>) -> Result<Changes, Refusal> {
         let mut changes = self.opening();
         let put = |(key, value)| EngineWrite { keyspace: Keyspace::Items, key, value: Some(value) };
@@ -317,6 +322,12 @@ impl LedPartition {
         if self.is_new {
             let row = partition_row(&self.table, &self.partition, &self.readers);
             changes.opened.push(opened(&self.partition, Arc::clone(&self.readers), row));
+            // A bulk load counts an item twice if its files repeat the key.
+            if self.table.row.extras.loading.is_none() {
+                changes.tally_is_exact(self.partition.partition_id);
+            } else {
+                changes.tally_is_estimated(self.partition.partition_id);
+            }
         }
         changes
     }

@@ -27,6 +27,7 @@ use super::state::{
     backfill_prefix, delivery_mark_prefix, mark_prefix, partition_forgotten, stream_prefixes,
     waiting_prefixes,
 };
+use super::tally::tally_prefix;
 use super::transaction_rows::lock_prefix;
 
 /// Keys removed by one log entry, and their bytes. Such an entry is applied within milliseconds, so writes of other tables in
@@ -165,6 +166,7 @@ fn owned_ranges(id: PartitionId, keep_streams: bool) -> Vec<OwnedRange> {
         (Keyspace::System, lock_prefix(id)),
         (Keyspace::System, delivery_mark_prefix(id)),
         (Keyspace::System, backfill_prefix(id)),
+        (Keyspace::System, tally_prefix(id)),
     ];
     prefixes
         .into_iter()

@@ -76,6 +76,11 @@ impl Replica {
         self.handle.allow_lease(is_allowed);
     }
 
+    /// Returns the members that this leader is sending a snapshot, each with the bytes and the time so far.
+    pub fn snapshots_in_flight(&self) -> Vec<(NodeId, (u64, std::time::Duration))> {
+        self.handle.snapshots_in_flight()
+    }
+
     /// Returns where the group stands, as this node sees it.
     pub fn status(&self) -> GroupStatus {
         self.handle.status()

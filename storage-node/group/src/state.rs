@@ -9,6 +9,7 @@
 //! 0x88 | partition id 8 | index 8             BackfillRow (rooms/indexes/src/backfill.rs)
 //! 0x8a | group id 4                           ArchivedRow (rooms/archive/src/rows.rs), since format level 2
 //! 0x8b | group id 4 | partition id 8          StageRow (stage.rs), since format level 2
+//! 0x8c | partition id 8 | storage id 8        a counter (tally.rs), since format level 4
 //! ```
 //! `transaction_rows.rs` has the keys between. A partition row comes with the first write to the partition. A retirement has a
 //! key of its own, so that a first write that is logged after it cannot undo it. It is kept for ever.
@@ -39,6 +40,7 @@ use stator_types::Hlc;
 
 use super::latch::latch_of;
 use super::stage::{Stage, stages_of};
+use super::tally::tally_prefix;
 use super::transaction_rows::{due_prefix, lock_prefix, record_prefix};
 
 const DELETION_MARK: u8 = 0x80;
@@ -357,7 +359,7 @@ pub(super) fn rows_of(
 }
 
 /// Rows whose keys are a prefix and an id.
-fn rows_under(
+pub(super) fn rows_under(
     state: &dyn EngineSnapshot,
     prefix: &[u8],
 ) -> Result<Vec<(PartitionId, Bytes)>, EngineError> {
@@ -418,6 +420,9 @@ impl GroupData for GroupRanges {
                 backfill_prefix(partition_id),
             ] {
                 ranges.push(prefix_range(Keyspace::System, prefix));
+            }
+            if !rows_under(state, &tally_prefix(partition_id))?.is_empty() {
+                ranges.push(prefix_range(Keyspace::System, tally_prefix(partition_id)));
             }
         }
         Ok(ranges)

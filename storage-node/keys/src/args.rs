@@ -12,6 +12,10 @@ pub struct KeyArgs {
     /// key is current. Keep the others, because older backups need them.
     #[arg(long, env = "STATOR_MASTER_KEY_FILE", value_name = "FILE")]
     pub master_key_file: Option<PathBuf>,
+    /// Compress the items of STANDARD_INFREQUENT_ACCESS tables even if they are encrypted. Their sizes on disk then depend on their
+    /// contents. Use the same on all nodes.
+    #[arg(long, env = "STATOR_COMPRESS_BEFORE_ENCRYPTION")]
+    pub compress_before_encryption: bool,
     /// The Vault server whose transit engine has the customer keys.
     #[arg(long, env = "STATOR_VAULT_ADDRESS", value_name = "URL")]
     #[arg(requires = "master_key_file", requires = "vault_login", conflicts_with = "kms_region")]

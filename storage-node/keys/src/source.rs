@@ -57,6 +57,11 @@ impl KeySource {
         source
     }
 
+    /// Whether items may be compressed before they are encrypted.
+    pub fn allows_compression(&self) -> bool {
+        self.args.compress_before_encryption
+    }
+
     /// Replaces the master keys. The first becomes the current one.
     pub fn set_master_keys(&self, keys: &[[u8; KEY_LEN]]) {
         self.replace(keys.iter().map(MasterKey::new).collect());

@@ -13,6 +13,11 @@ impl Levels {
         self.has_level_4.store(true, Ordering::Relaxed);
     }
 
+    /// Whether a command may add to counters.
+    pub(crate) fn has_counters(&self) -> bool {
+        self.has_level_4.load(Ordering::Relaxed)
+    }
+
     /// Whether a log entry may have several commands.
     pub(crate) fn shares_entries(&self) -> bool {
         self.has_level_4.load(Ordering::Relaxed)

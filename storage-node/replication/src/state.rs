@@ -1,6 +1,7 @@
 //! The applied state of groups: replication's own rows in the engine, and the views of them in memory.
 
 pub(crate) mod checkpoint;
+pub(crate) mod counters;
 pub(crate) mod digest;
 pub(crate) mod engine_writer;
 pub(crate) mod index_snapshots;

@@ -32,6 +32,7 @@ use crate::snapshot::install::Installer;
 use crate::snapshot::outbox::Outbox;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::state::checkpoint::Checkpoint;
+use crate::state::counters::Counters;
 use crate::state::index_snapshots::Meetings;
 use crate::state::progress::Progress;
 use crate::state::remembered::{Remembered, RememberedRequests, outcome_at};
@@ -62,6 +63,7 @@ pub(crate) struct StateMachine {
 #[derive(Default)]
 struct Staged {
     batch: WriteBatch,
+    counters: Counters,
     entries: usize,
     commands: usize,
     size_bytes: usize,
@@ -76,13 +78,15 @@ impl Staged {
     /// Adds what a command writes. `ordinals` numbers the appends of all commands of its entry.
     fn add(
         &mut self,
+        engine: &dyn Engine,
         writes: Vec<EngineWrite>,
         appends: Vec<Append>,
         log_index: u64,
         ordinals: &mut RangeInclusive<u16>,
-    ) {
+    ) -> Result<(), EngineError> {
         for write in writes {
             match write.value {
+                _ if write.is_counter() => self.counters.add(engine, write)?,
                 Some(value) => self.batch.put(write.keyspace, write.key, value),
                 None => self.batch.delete(write.keyspace, write.key),
             }
@@ -92,6 +96,7 @@ impl Staged {
             *self.appended.entry(append.prefix).or_default() += 1;
             self.batch.put(append.keyspace, key, append.value);
         }
+        Ok(())
     }
 }
 
@@ -189,7 +194,7 @@ impl StateMachine {
     ) -> io::Result<Vec<Reply>> {
         self.progress.remembered().forget(log_index, self.state.hlc);
         staged.commands += commands.len();
-        staged.batch.reserve(commands.len() + 2);
+        staged.batch.reserve(commands.len() + 3);
         let mut row =
             Remembered { log_index, hlc: Hlc::ZERO, requests: Vec::with_capacity(commands.len()) };
         let (mut replies, mut ordinals) = (Vec::with_capacity(commands.len()), 0..=u16::MAX);
@@ -204,7 +209,15 @@ impl StateMachine {
             if reply == Reply::Applied {
                 row.hlc = row.hlc.max(command.hlc);
                 row.requests.push((command.request_id, command.outcome));
-                staged.add(command.writes, command.appends, log_index, &mut ordinals);
+                staged
+                    .add(
+                        &*self.resources.engine,
+                        command.writes,
+                        command.appends,
+                        log_index,
+                        &mut ordinals,
+                    )
+                    .map_err(io::Error::other)?;
             } else {
                 self.resources.metrics.skipped_entries.inc();
             }
@@ -243,10 +256,12 @@ impl StateMachine {
 
     /// Writes the staged entries and the applied index in one batch, and answers those who proposed.
     async fn commit(&mut self, staged: &mut Staged) -> io::Result<()> {
-        let Staged { mut batch, entries, commands, appended, replies, .. } = std::mem::take(staged);
+        let Staged { mut batch, counters, entries, commands, appended, replies, .. } =
+            std::mem::take(staged);
         if entries == 0 {
             return Ok(());
         }
+        counters.write_into(&mut batch);
         batch.put(Keyspace::System, AppliedState::key(self.group), self.state.encode());
         self.resources.writer.write(batch).await.map_err(io::Error::other)?;
         self.meetings.written(self.applied_index().unwrap_or_default(), &*self.resources.engine);

@@ -16,6 +16,7 @@ mod identities;
 mod membership;
 mod reshape;
 mod rollback;
+mod scale;
 mod transfers;
 mod usage;
 mod world;

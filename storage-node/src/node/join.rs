@@ -98,8 +98,10 @@ impl Joining {
                 source: std::io::Error::other(message),
             })
         };
-        let engine =
-            self.volume.engine(identity.level, self.seams.random.next_u64()).map_err(refuse)?;
+        let engine = self
+            .volume
+            .engine(identity.level, self.options.engine, self.seams.random.next_u64())
+            .map_err(refuse)?;
         self.engine.get_or_init(|| Arc::clone(&engine));
         self.disk.watch(Arc::clone(&engine), &self.tasks);
         let replication =

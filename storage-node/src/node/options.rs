@@ -18,7 +18,7 @@ use stator_throttle::Throttling;
 
 use super::backups::BackupPlace;
 use super::regions::Regions;
-use crate::config::{AccessOptions, Peer};
+use crate::config::{AccessOptions, EngineArgs, Peer};
 
 /// Where a node keeps its data.
 #[derive(Debug, Clone)]
@@ -84,6 +84,8 @@ pub struct NodeOptions {
     pub read_leases: bool,
     /// The budget for requests in flight. Without it, the budget follows the memory limit of the process.
     pub request_memory_bytes: Option<usize>,
+    /// The memory and threads of the storage engine.
+    pub engine: EngineArgs,
     /// The limits to which tables are held.
     pub throttling: Throttling,
     /// What the node does with settings that nothing stands behind.

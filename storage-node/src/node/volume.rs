@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use stator_engine::{Budget, DiskEngine, Engine, EngineOptions, Journal, MemoryEngine};
+use stator_engine::{DiskEngine, Engine, EngineOptions, Journal, MemoryEngine};
 use stator_formats::FormatLevel;
 use stator_replication as replication;
 use stator_replication::{DiskDirectory, LogDirectory, NodeId, Timing};
@@ -15,6 +15,7 @@ use stator_volume::disk::{Disk, DiskMetrics};
 use stator_volume::identity::volume::{ENGINE, LOG, has_started};
 
 use super::DataDir;
+use crate::config::EngineArgs;
 use crate::error::StartError;
 
 /// An open data directory. Another process may open it once this is dropped.
@@ -62,14 +63,13 @@ impl Volume {
     pub(super) fn engine(
         &self,
         level: FormatLevel,
+        args: EngineArgs,
         seed: u64,
     ) -> Result<Arc<dyn Engine>, StartError> {
         if self.in_memory {
             return Ok(Arc::new(MemoryEngine::new()));
         }
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let budget = Budget::of(u32::try_from(processors).unwrap_or(u32::MAX));
-        let options = EngineOptions { seed, budget, ..EngineOptions::default() };
+        let options = EngineOptions { seed, ..args.options() };
         let journal = if level >= FormatLevel::ONE_JOURNAL { Journal::Log } else { Journal::Own };
         let path = self.path.join(ENGINE);
         if !path.exists() && self.path.join(LOG).exists() {

@@ -12,6 +12,7 @@ use stator_types::{Append, EngineWrite, Keyspace};
 use crate::change_log::{CHANGE, OUTBOX, OutboxRecord, STREAM, StreamRecord, decode_with_rest};
 use crate::change_record::ChangeRecord;
 use crate::codec::CodecError;
+use crate::compression::compressed;
 use crate::keys::{position_of_key, storage_id_of};
 use crate::stored::{ItemHeader, StoredItem};
 
@@ -81,7 +82,10 @@ impl Image<'_> {
 
 /// The data key of a table. The default is that of an unencrypted table, and changes nothing.
 #[derive(Clone, Default)]
-pub struct TableKey(Option<Arc<dyn Cipher>>);
+pub struct TableKey {
+    cipher: Option<Arc<dyn Cipher>>,
+    compresses: bool,
+}
 
 impl fmt::Debug for TableKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,17 +96,28 @@ impl fmt::Debug for TableKey {
 impl TableKey {
     /// Returns the key of a table that is encrypted with `cipher`.
     pub fn new(cipher: Arc<dyn Cipher>) -> Self {
-        Self(Some(cipher))
+        Self { cipher: Some(cipher), compresses: false }
+    }
+
+    /// Returns this key, set to compress or not to compress the items and index entries that it seals.
+    #[must_use]
+    pub fn compressing(self, compresses: bool) -> Self {
+        Self { compresses, ..self }
+    }
+
+    /// Whether sealing compresses items and index entries.
+    pub fn compresses(&self) -> bool {
+        self.compresses
     }
 
     /// Whether sealing encrypts. It is false for the key of an unencrypted table.
     pub fn encrypts(&self) -> bool {
-        self.0.is_some()
+        self.cipher.is_some()
     }
 
     /// For attributes outside a stored item.
     pub fn seal(&self, image: Image<'_>, attributes: Bytes) -> Bytes {
-        let Some(cipher) = self.0.as_deref() else { return attributes };
+        let Some(cipher) = self.cipher.as_deref() else { return attributes };
         let context = cipher.generation().map(|_| image.context()).unwrap_or_default();
         sealed(cipher, &context, &[], &attributes)
     }
@@ -164,7 +179,7 @@ impl TableKey {
         Ok(record)
     }
 
-    /// Encrypts the items, index entries and records that a log command writes for this table.
+    /// Compresses and encrypts the items, index entries and records that a log command writes for this table.
     ///
     /// # Errors
     /// A value cannot be read, or is of an unknown kind.
@@ -173,18 +188,21 @@ impl TableKey {
         writes: &mut [EngineWrite],
         appends: &mut [Append],
     ) -> Result<(), CodecError> {
-        let Some(cipher) = self.0.as_deref() else { return Ok(()) };
+        if !self.encrypts() && !self.compresses {
+            return Ok(());
+        }
         for EngineWrite { keyspace, key, value } in writes {
             let is_tombstone = storage_id_of(key).is_some_and(|id| id == id.tombstones());
             if let Some(value) = value
                 && *keyspace == Keyspace::Items
                 && !is_tombstone
             {
-                seal_item(cipher, key, value)?;
+                self.seal_item(key, value)?;
             }
         }
         for Append { prefix, value, .. } in appends {
             *value = match prefix.first().copied() {
+                kind if kind != Some(OUTBOX) && !self.encrypts() => continue,
                 Some(STREAM) => {
                     let (mut record, trailer): (StreamRecord, _) = decode_with_rest(value)?;
                     let (hlc, keys) = (record.hlc, &record.keys);
@@ -197,7 +215,7 @@ impl TableKey {
                 Some(OUTBOX) => {
                     let mut record = OutboxRecord::decode(value)?;
                     if let Some((key, entry)) = &mut record.put {
-                        seal_item(cipher, key, entry)?;
+                        self.seal_item(key, entry)?;
                     }
                     record.encode()
                 }
@@ -213,9 +231,22 @@ impl TableKey {
         Ok(())
     }
 
+    fn seal_item(&self, key: &[u8], value: &mut Bytes) -> Result<(), CodecError> {
+        if self.compresses
+            && let Some(smaller) = compressed(value)
+        {
+            *value = smaller;
+        }
+        let (header, body) = value.split_at(ItemHeader::read(value)?.len);
+        if let Some(cipher) = self.cipher.as_deref().filter(|_| !is_sealed(body)) {
+            *value = sealed(cipher, &context(key, header), header, body);
+        }
+        Ok(())
+    }
+
     /// Returns `header` and the plaintext of `body`.
     fn opened(&self, context: &[u8], header: &[u8], body: &[u8]) -> Result<Bytes, CodecError> {
-        let cipher = self.0.as_ref().ok_or(CodecError::Encrypted)?;
+        let cipher = self.cipher.as_ref().ok_or(CodecError::Encrypted)?;
         let (generation, sealed) = match body {
             [0, UNBOUND, sealed @ ..] => (0, sealed),
             [0, BOUND, high, low, sealed @ ..] => (u16::from_be_bytes([*high, *low]), sealed),
@@ -234,14 +265,6 @@ impl TableKey {
 
 pub(crate) fn is_sealed(attributes: &[u8]) -> bool {
     matches!(attributes, [0, UNBOUND | BOUND, ..])
-}
-
-fn seal_item(cipher: &dyn Cipher, key: &[u8], value: &mut Bytes) -> Result<(), CodecError> {
-    let (header, body) = value.split_at(ItemHeader::read(value)?.len);
-    if !is_sealed(body) {
-        *value = sealed(cipher, &context(key, header), header, body);
-    }
-    Ok(())
 }
 
 fn sealed(cipher: &dyn Cipher, context: &[u8], header: &[u8], body: &[u8]) -> Bytes {

@@ -12,6 +12,7 @@ pub mod changes;
 pub mod codec;
 mod codec_find;
 pub mod codec_json;
+pub mod compression;
 pub mod encryption;
 pub mod evaluate;
 pub mod expiry;

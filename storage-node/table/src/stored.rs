@@ -5,7 +5,7 @@
 //! HLC      8 bytes, big endian: when the item was last written
 //! size     4 bytes, big endian: DynamoDB's size of the item in bytes
 //! origin   version 2 only: timestamp and Region of the write that won in a global table, 8 bytes each
-//! body     attributes, see codec.rs and encryption.rs
+//! body     attributes, see codec.rs, compression.rs and encryption.rs
 //! ```
 //! The size stands in front, so that pages are limited and capacity is computed without decoding the attributes.
 
@@ -16,6 +16,7 @@ use stator_types::Hlc;
 use crate::codec::{CodecError, Reader, decode_attributes, encode_attributes};
 use crate::codec_find::find_attribute;
 use crate::codec_json::attributes_to_json;
+use crate::compression::inflated;
 use crate::encryption::is_sealed;
 use crate::version::{RegionId, Version};
 
@@ -26,7 +27,7 @@ const ORIGIN_LEN: usize = 16;
 
 const HEADER_LEN: usize = 13;
 
-/// A stored item. Its header has been read, and its attributes are still encoded. They are never encrypted.
+/// A stored item. Its header has been read, and its attributes are still encoded. They are never encrypted or compressed.
 #[derive(Debug, Clone)]
 pub struct StoredItem {
     bytes: Bytes,
@@ -49,6 +50,11 @@ pub struct ItemHeader {
 }
 
 impl ItemHeader {
+    /// Returns about how long a stored value is once it is opened. Limit a step by this, because a compressed item can grow a thousandfold.
+    pub fn opened_len(value: &[u8]) -> usize {
+        Self::read(value).map_or(0, |header| header.size_bytes).max(value.len())
+    }
+
     /// # Errors
     /// A newer format version, or bytes too short to be a stored item.
     pub fn read(bytes: &[u8]) -> Result<Self, CodecError> {
@@ -108,8 +114,11 @@ impl StoredItem {
     /// # Errors
     /// As [`ItemHeader::read`], or [`CodecError::Encrypted`].
     pub fn open(bytes: Bytes) -> Result<Self, CodecError> {
-        let ItemHeader { hlc, size_bytes, is_encrypted, .. } = ItemHeader::read(&bytes)?;
-        if is_encrypted { Err(CodecError::Encrypted) } else { Ok(Self { bytes, hlc, size_bytes }) }
+        let header @ ItemHeader { hlc, size_bytes, is_encrypted, .. } = ItemHeader::read(&bytes)?;
+        if is_encrypted {
+            return Err(CodecError::Encrypted);
+        }
+        Ok(Self { bytes: inflated(bytes, header)?, hlc, size_bytes })
     }
 
     /// The version of the item, if it is not that of a write in this Region at [`Self::hlc`].

@@ -78,9 +78,20 @@ async fn the_volume_of_commit_008d308_opens_whole() {
     eventually("converted", || async { !volume.join("engine/keyspaces").exists() }).await;
     compare(&changed, &contents::read(&client, node.api).await);
     node.kill();
+    node.args.push("--partition-window-seconds=2".to_owned());
     node.start();
     node.wait_ready(&client).await;
     compare(&changed, &contents::read(&client, node.api).await);
+    // Items from before the raise get into the counters.
+    for table in
+        client.call(node.api, "ListTables", json!({})).await["TableNames"].as_array().unwrap()
+    {
+        let call = |operation| client.call(node.api, operation, json!({"TableName": table}));
+        eventually("counted", || async {
+            call("DescribeTable").await["Table"]["ItemCount"] == call("Scan").await["Count"]
+        })
+        .await;
+    }
     client.create_table(node.api, "new").await;
 }
 

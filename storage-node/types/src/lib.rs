@@ -1,6 +1,7 @@
 //! The values that table, replication and engine share. They have a crate of their own, so that the pure table needs no engine.
 
 mod change;
+pub mod counter;
 mod hlc;
 mod keyspace;
 mod write;

@@ -2,7 +2,7 @@
 
 use stator_admin_api::{
     BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding, GroupStatus,
-    NodeState, NodeStatus, Severity, VoterStatus,
+    MoveStatus, NodeState, NodeStatus, Severity, VoterStatus,
 };
 
 use super::{Cache, Objects, Seen, groups_led_by, is_healthy};
@@ -17,6 +17,10 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String
         if with_groups {
             let heading = ["GROUP", "LEADER", "VOTERS"];
             parts.push(grid(&heading, cluster.groups.iter().map(group_row)));
+        }
+        if !cluster.moves.is_empty() {
+            let heading = ["MOVING", "TO", "COPIED", "TIME LEFT"];
+            parts.push(grid(&heading, cluster.moves.iter().map(move_row)));
         }
     }
     if let Some(Objects { caches, .. }) = &seen.kubernetes
@@ -38,6 +42,21 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String
         parts.push("Nothing is wrong.\n".to_owned());
     }
     parts.join("\n")
+}
+
+fn move_row(status: &MoveStatus) -> [String; 4] {
+    let total = status.total_bytes.map(|bytes| format!(" of about {}", size(bytes)));
+    let left = match status.seconds_left {
+        None => "unknown".to_owned(),
+        Some(seconds @ ..120) => format!("{seconds} s"),
+        Some(seconds) => format!("{} min", seconds / 60),
+    };
+    [
+        status.subject.clone(),
+        status.destination.clone(),
+        size(status.copied_bytes) + &total.unwrap_or_default(),
+        left,
+    ]
 }
 
 fn backups(store: &BackupStoreStatus) -> String {

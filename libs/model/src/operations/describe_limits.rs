@@ -41,18 +41,19 @@ pub struct DescribeLimitsResponse {
     pub table_max_write_capacity_units: i64,
 }
 
-impl Default for DescribeLimitsResponse {
-    fn default() -> DescribeLimitsResponse {
-        DescribeLimitsResponse {
-            account_max_read_capacity_units: limits::ACCOUNT_PROVISIONED_UNITS_MAX,
-            account_max_write_capacity_units: limits::ACCOUNT_PROVISIONED_UNITS_MAX,
-            table_max_read_capacity_units: limits::PROVISIONED_UNITS_MAX,
-            table_max_write_capacity_units: limits::PROVISIONED_UNITS_MAX,
+impl DescribeLimitsResponse {
+    /// Describes `quotas`. The response needs a number for an unlimited account too: DynamoDB's default, or that of two full tables.
+    pub fn of(quotas: limits::Quotas) -> Self {
+        let unlimited = limits::ACCOUNT_PROVISIONED_UNITS_MAX.max(2 * quotas.table_units);
+        let account_units = quotas.account_units.unwrap_or(unlimited);
+        Self {
+            account_max_read_capacity_units: account_units,
+            account_max_write_capacity_units: account_units,
+            table_max_read_capacity_units: quotas.table_units,
+            table_max_write_capacity_units: quotas.table_units,
         }
     }
-}
 
-impl DescribeLimitsResponse {
     /// Writes the body of the answer.
     pub fn to_json(&self) -> Vec<u8> {
         // Numbers cannot fail to serialize.

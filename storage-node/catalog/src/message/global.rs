@@ -52,6 +52,26 @@ pub struct RegionCall {
     pub deadline_millis: u32,
 }
 
+/// What a link asks of the node that carries a page of changes for it. The number identifies the page. Since format level 4.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum CarryAsk {
+    /// Make this call, and keep the items of its answer.
+    Fetch(u128, RegionCall),
+    /// Write the kept items into the table with this name and storage id.
+    Apply(u128, String, stator_table::keys::StorageId),
+}
+
+/// The answer to [`CarryAsk::Fetch`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CarriedPage {
+    /// The Region's encoded answer, without its items.
+    pub answer: Bytes,
+    /// The number of items that the node keeps.
+    pub items: usize,
+    /// Their size.
+    pub size_bytes: usize,
+}
+
 /// The answer to a [`GlobalAsk`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum GlobalAnswer {

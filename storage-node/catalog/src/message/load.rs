@@ -6,7 +6,7 @@ use stator_table::version::Version;
 
 use super::archive::ArchiveRequest;
 use super::{DataRequest, Route};
-use crate::rows::LoadId;
+use crate::rows::{BackupIdRow, ContentsRow, LoadId, TransferCountsRow};
 
 /// Puts items into one partition of a table that is being filled. Without items it only asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,4 +65,35 @@ pub struct LoadAnswer {
     pub taken: bool,
     /// Entries of global indexes that still have to be carried there.
     pub waiting: u64,
+}
+
+/// Has another node load a part of a restore or import, or polls it. Since format level 4.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PartMessage {
+    /// Identifies the attempt across polls.
+    pub id: u128,
+    /// What to load. Only the first message has it.
+    pub part: Option<Part>,
+}
+
+/// Files that one node loads into a table.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Part {
+    /// A partition of the source of this restore: `PartitionFiles` as JSON.
+    Restore(LoadId, Bytes),
+    /// Files of this import, each with its path and size.
+    Import(BackupIdRow, Vec<(String, u64)>),
+}
+
+/// The answer to a [`PartMessage`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PartAnswer {
+    /// Poll again.
+    Running,
+    /// The node is busy, has failed, or does not know the attempt.
+    Declined,
+    /// The partition had these items.
+    Restored(ContentsRow),
+    /// The files had these rows.
+    Imported(TransferCountsRow),
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use stator_admin_api::{BackupStoreStatus, GroupStatus, NodeStatus};
+use stator_admin_api::{BackupStoreStatus, GroupStatus, MoveStatus, NodeStatus};
 use stator_keys::MasterKeyId;
 use stator_replication::{GroupId, NodeId};
 
@@ -18,6 +18,9 @@ pub struct NodeReport {
     pub node: NodeStatus,
     /// The status of each group that the node leads.
     pub led: Vec<GroupStatus>,
+    /// The replicas and partitions that the node is sending.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<MoveStatus>,
     /// The ids of all nodes that vote in the groups that it leads, by group. Since format level 2.
     pub voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
     /// The groups of which it has a replica, or remains of one. Since format level 2.

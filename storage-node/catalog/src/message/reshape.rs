@@ -33,6 +33,19 @@ pub enum ReshapeAsk {
     Open(ReshapeName, u64),
     /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
     AwaitsCoordinator(GroupId),
+    /// To the group of the successor: take parcels only from this migration, which is of a later term. Since format level 4.
+    Adopt(ReshapeName, u64),
+    /// To the group of the successor: list the next items that it has. Since format level 4.
+    List(ReshapeName, Listing),
+}
+
+/// Asks a migration target which items it has in a range.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Listing {
+    /// The migration that has adopted the target.
+    pub migration: u64,
+    /// The keys, as the sources have them.
+    pub range: stator_table::keys::KeyRange,
 }
 
 /// Where the catalog has a reshape.
@@ -47,7 +60,7 @@ pub struct ReshapeName {
 /// A part of a migration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ItemParcel {
-    /// Random. A successor takes parcels of one copier only.
+    /// Identifies the migration. A successor takes parcels of one copier only.
     pub migration: u64,
     /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
     pub number: u64,
@@ -72,8 +85,10 @@ pub enum ReshapeAnswer {
     Lost,
     /// To `HandOver` and `Withdraw`: the sources have ended at this timestamp.
     Ended(u64),
-    /// To `Fill` and `Open`. To `AwaitsCoordinator`: there is none.
+    /// To `Fill`, `Open` and `Adopt`. To `AwaitsCoordinator`: there is none.
     Done,
+    /// To `List`: keys as the sources have them, each with the hash of its value. Empty at the end of the range.
+    Listed(Vec<(Bytes, u64)>),
 }
 
 /// What the leader knows of a partition.

@@ -40,8 +40,8 @@ pub struct LayoutRow {
     pub epoch: Epoch,
     /// When a partition was last split, milliseconds since 1970.
     pub split_millis: u64,
-    /// The split, move or merge that is under way. A table has at most one at a time.
-    pub reshape: Option<ReshapeRow>,
+    /// The splits, moves and merges that are under way. Below format level 4 there is at most one, so the bytes are those of an `Option`.
+    pub reshapes: Vec<ReshapeRow>,
     /// The partitions that serve no more, while their groups still have something of them.
     pub former: Vec<FormerRow>,
 }
@@ -141,6 +141,12 @@ impl ReshapeRow {
         self.successors.first().map_or(PartitionId(0), |successor| successor.partition_id)
     }
 
+    /// Whether `partition` is one of the sources.
+    #[must_use]
+    pub fn has_source(&self, partition: PartitionId) -> bool {
+        self.sources.iter().any(|source| source.partition_id == partition)
+    }
+
     /// Returns the group that stores the sources.
     #[must_use]
     pub fn source_group(&self) -> GroupId {
@@ -202,7 +208,7 @@ impl TableRow {
     /// Whether a source may have ended that is still among the partitions. Nothing that needs all of them may begin then.
     #[must_use]
     pub fn is_handing_over(&self) -> bool {
-        self.extras.layout.reshape.as_ref().is_some_and(|row| row.step != StepRow::Preparing)
+        self.extras.layout.reshapes.iter().any(|row| row.step != StepRow::Preparing)
     }
 
     /// Whether the table or one of its global indexes is being deleted.
@@ -228,7 +234,7 @@ impl TableRow {
         until: FormerStateRow,
     ) -> impl Iterator<Item = &PartitionRow> {
         let layout = &self.extras.layout;
-        let own = layout.reshape.iter().filter(|row| row.storage_id == self.storage_id);
+        let own = layout.reshapes.iter().filter(|row| row.storage_id == self.storage_id);
         let former = layout.former.iter().filter(move |former| former.state < until);
         let present = self.partitions.iter().chain(own.flat_map(|row| &row.successors));
         present.chain(former.map(|former| &former.partition))
@@ -237,14 +243,14 @@ impl TableRow {
     /// All partitions that may have cuts.
     pub(super) fn cut_partitions(&self) -> impl Iterator<Item = &PartitionRow> {
         let of_indexes = self.global_indexes.iter().flat_map(|index| &index.partitions);
-        let reshape = self.extras.layout.reshape.iter();
+        let reshape = self.extras.layout.reshapes.iter();
         let reshaped = reshape.flat_map(|row| row.sources.iter().chain(&row.successors));
         self.partitions.iter().chain(of_indexes).chain(reshaped)
     }
 
     pub(super) fn cut_partitions_mut(&mut self) -> impl Iterator<Item = &mut PartitionRow> {
         let of_indexes = self.global_indexes.iter_mut().flat_map(|index| &mut index.partitions);
-        let reshape = self.extras.layout.reshape.iter_mut();
+        let reshape = self.extras.layout.reshapes.iter_mut();
         let reshaped = reshape.flat_map(|row| row.sources.iter_mut().chain(&mut row.successors));
         self.partitions.iter_mut().chain(of_indexes).chain(reshaped)
     }

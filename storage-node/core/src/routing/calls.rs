@@ -19,7 +19,7 @@ use stator_catalog::message::transactions::{
 };
 use stator_catalog::message::{
     BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, Parcel,
-    SetReadersMessage, StreamAnswer, StreamMessage, SweepMessage, ThroughputMessage,
+    SetReadersMessage, StreamAnswer, StreamMessage, SweepMessage, TableSize, ThroughputMessage,
 };
 use stator_catalog::rows::PartitionRow;
 use stator_formats::FormatLevel;
@@ -55,6 +55,12 @@ pub struct Purge {
 
 /// Asks a leader to advance its group's clock to a timestamp that lies in the future, and to archive through it.
 pub struct Advance(pub ProgressMessage);
+
+/// Asks a leader to compress the next existing items of a partition.
+pub struct Compress(pub SweepMessage);
+
+/// Asks a leader for the sizes of the tables and indexes in its group. That of the meta group answers for the whole cluster.
+pub struct GroupSizes(pub GroupId);
 
 /// A question for the members of a group.
 pub struct Members(pub GroupId);
@@ -189,6 +195,16 @@ calls! { |call, deadline_millis|
         to: call.route.group_id,
         send: DataRequest::Sweep(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Swept(next) => next,
+    }
+    Compress -> Option<Bytes> {
+        to: call.0.route.group_id,
+        send: DataRequest::Compress(SweepMessage { deadline_millis, ..call.0.clone() }),
+        take: DataAnswer::Swept(next) => next,
+    }
+    GroupSizes -> Vec<TableSize> {
+        to: call.0,
+        send: DataRequest::GroupSizes(call.0),
+        take: DataAnswer::TableSizes(sizes) => sizes,
     }
     ProgressMessage -> GroupProgress {
         to: call.group,

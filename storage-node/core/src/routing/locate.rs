@@ -99,7 +99,8 @@ impl Cluster {
             table.is_active() || (is_filled && table.row.status == TableStatusRow::Creating)
         };
         let active = || self.find_route(name, route).filter(|(table, _)| is_served(table));
-        if let Some(found) = active() {
+        // A client's write must first teach this node that the load is over, so that it refuses a late batch.
+        if let Some(found) = active().filter(|(table, _)| table.is_active()) {
             return Ok(found);
         }
         self.catch_up(deadline).await?;

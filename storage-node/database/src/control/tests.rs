@@ -79,6 +79,7 @@ impl Catalog {
             ..Default::default()
         };
         let planner = Planner {
+            quotas: stator_model::limits::Quotas::DEFAULT,
             cluster_id: 1,
             now_millis: NOW,
             table_id: 42,

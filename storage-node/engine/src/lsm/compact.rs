@@ -1,4 +1,4 @@
-//! The thread that compacts the trees, one step of one tree at a time, and removes replaced files.
+//! The threads that compact the trees and remove replaced files. Each takes one step of one tree at a time.
 //!
 //! A tree is compacted when flushes have added tables to it, and when it is full of tombstones. Without the second reason, deletions
 //! after the last write would never give their space back.
@@ -50,12 +50,22 @@ enum Phase {
     Resting(u64),
 }
 
-pub(super) fn run(core: &Arc<Core>, trees: &Trees) {
+/// Returns the keyspaces of each thread. No two compactions run in one tree, because [`Trees::remove_orphans`] could not tell their files apart.
+pub(super) fn keyspaces_of_threads(threads: u32) -> &'static [&'static [Keyspace]] {
+    use Keyspace::{Catalog, Changes, Items, System};
+    match threads {
+        ..=1 => &[&Keyspace::ALL],
+        2 => &[&[Items], &[System, Catalog, Changes]],
+        _ => &[&[Items], &[Changes], &[System, Catalog]],
+    }
+}
+
+pub(super) fn run(core: &Arc<Core>, trees: &Trees, keyspaces: &[Keyspace]) {
     let mut jobs = Each::<Job>::default();
     let mut has_worked = true;
     while core.rest(LOOK_EVERY, |_| has_worked) {
         let may_retry = !std::mem::take(&mut has_worked);
-        for keyspace in Keyspace::ALL {
+        for &keyspace in keyspaces {
             let job = jobs.of_mut(keyspace);
             if job.trouble.is_resting() {
                 if may_retry && job.has_new_deletions(core, keyspace) {

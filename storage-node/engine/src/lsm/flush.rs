@@ -6,6 +6,7 @@ use std::time::Duration;
 use lsm_tree::{AbstractTree as _, InternalValue, SeqNo, Table, ValueType};
 
 use super::state::{Core, Work};
+use super::tables::Heat;
 use super::trees::{Flushed, Trees};
 use super::view::View;
 use crate::each::Each;
@@ -61,7 +62,7 @@ fn write_keyspace(
         Some(Ok(match value {
             Some(value) => InternalValue::from_components(key, value, number, ValueType::Value),
             // Most records of an outbox come and go between two flushes. Their tombstones would hide nothing.
-            None if matches!(tables.get(&key), Ok(None)) => return None,
+            None if matches!(tables.get(&key, Heat::Warm), Ok(None)) => return None,
             None => InternalValue::new_tombstone(key, number),
         }))
     });

@@ -1,4 +1,4 @@
-//! What readers, writers and the two threads of the engine share. Nobody uses the disk while holding a lock of this file.
+//! What readers, writers and the threads of the engine share. Nobody uses the disk while holding a lock of this file.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::tables::Tables;
 use super::view::View;
 use crate::each::Each;
 use crate::tree::pace;
-use crate::{Budget, EngineError, EngineOptions, WriteBatch};
+use crate::{Budget, EngineError, EngineOptions, IsCold, WriteBatch};
 
 /// The limit on memtables that wait for a flush. At the limit, writers block once the active memtable is full.
 const SEALED_MAX: usize = 2;
@@ -21,6 +21,7 @@ const URGENT_RUNS: usize = pace::FREE_RUNS - 1;
 
 pub(super) struct Core {
     pub(super) budget: Budget,
+    pub(super) compaction_threads: u32,
     /// Replaced only under `state`.
     view: RwLock<Arc<View>>,
     /// A writer holds this until its batch is in the memtable.
@@ -94,6 +95,7 @@ impl Core {
         state.begin_memtable(options.memtable_size_bytes_max / 2);
         Self {
             budget: options.budget.clone(),
+            compaction_threads: options.compaction_threads,
             view: RwLock::default(),
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -254,6 +256,12 @@ impl Core {
             Work::Compaction => self.level_0_runs() >= URGENT_RUNS,
         };
         if is_urgent { Urgency::High } else { Urgency::Low }
+    }
+
+    pub(super) fn set_cold(&self, is_cold: IsCold) {
+        let _state = self.state.lock();
+        let view = View { is_cold: Some(is_cold), ..View::clone(&self.view()) };
+        *self.view.write() = Arc::new(view);
     }
 
     pub(super) fn set_short(&self, is_short: bool) {

@@ -1,55 +1,115 @@
 //! The table files of one keyspace at one version of its tree.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
-use lsm_tree::{AbstractTree as _, AnyTree, InternalValue, SeqNo, Slice, Table};
+use lsm_tree::{
+    AbstractTree as _, AnyTree, Cache, DescriptorTable, InternalValue, SeqNo, Slice, Table, TreeId,
+};
 
 use super::view::{Row, Source};
 use crate::tree::verify::error;
 use crate::{Direction, EngineError};
+
+/// Which cache a read uses.
+#[derive(Clone, Copy)]
+pub(super) enum Heat {
+    Warm,
+    /// A small cache of its own, so that the read does not push other blocks out.
+    Cold,
+}
+
+/// What cold reads share.
+#[derive(Clone)]
+pub(super) struct ColdCache {
+    pub(super) blocks: Arc<Cache>,
+    /// The same as that of the trees, which close a file when they remove it.
+    pub(super) open_files: Arc<DescriptorTable>,
+}
+
+/// One table file. lsm-tree binds a handle to its cache, so the first cold read opens a second handle.
+struct File {
+    table: Table,
+    cold: Arc<OnceLock<Table>>,
+}
 
 /// A list of tables that never changes. Their files stay on the disk while it exists.
 #[derive(Default)]
 pub(super) struct Tables {
     pub(super) version: u64,
     /// The newest first. The tables of a run are sorted, and do not overlap.
-    runs: Vec<Vec<Table>>,
+    runs: Vec<Vec<File>>,
+    cold: Option<(TreeId, ColdCache)>,
     pub(super) level_sizes: Vec<u64>,
     pub(super) level_0_runs: usize,
 }
 
 impl Tables {
-    /// Returns the newest version of `tree`. Waits while the tree syncs a new one.
-    pub(super) fn current(tree: &AnyTree) -> Self {
+    /// Returns the newest version of `tree`, with the cold handles of the version `before`. Waits while the tree syncs a new one.
+    pub(super) fn current(tree: &AnyTree, cold: &ColdCache, before: &Self) -> Self {
         let version = tree.current_version();
         let runs = version.iter_levels().flat_map(|level| level.iter());
+        let mut handles = BTreeMap::from_iter(
+            before.runs.iter().flatten().map(|file| (file.table.id(), &file.cold)),
+        );
+        let mut file = |table: &Table| File {
+            table: table.clone(),
+            cold: handles.remove(&table.id()).cloned().unwrap_or_default(),
+        };
         Self {
             version: version.id(),
-            runs: runs.map(|run| run.iter().cloned().collect()).collect(),
+            runs: runs.map(|run| run.iter().map(&mut file).collect()).collect(),
+            cold: Some((tree.id(), cold.clone())),
             level_sizes: version.iter_levels().map(|level| level.size()).collect(),
             level_0_runs: version.l0().run_count(),
         }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Table> {
-        self.runs.iter().flatten()
+        self.runs.iter().flatten().map(|file| &file.table)
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn handle<'a>(&self, File { table, cold }: &'a File, heat: Heat) -> &'a Table {
+        let (Heat::Cold, Some((tree, cache))) = (heat, &self.cold) else { return table };
+        // A file of an earlier release has one large filter or index, which the small cache cannot keep.
+        if table.regions.index.is_none() {
+            return table;
+        }
+        cold.get_or_init(|| {
+            let (path, ColdCache { blocks, open_files }) =
+                (table.path.to_path_buf(), cache.clone());
+            let opened = Table::recover(
+                path,
+                table.checksum(),
+                table.global_seqno(),
+                *tree,
+                blocks,
+                Some(open_files),
+                false,
+                false,
+            );
+            // If the file is damaged, the read through the first handle reports it.
+            opened.unwrap_or_else(|_| table.clone())
+        })
+    }
+
+    pub(super) fn get(&self, key: &[u8], heat: Heat) -> Result<Option<Bytes>, EngineError> {
         let mut hash = None;
         for run in &self.runs {
-            let first = run.partition_point(|table| &**table.metadata.key_range.max() < key);
-            let Some(table) =
-                run.get(first).filter(|table| &**table.metadata.key_range.min() <= key)
+            let first = run.partition_point(|file| &**file.table.metadata.key_range.max() < key);
+            let Some(file) =
+                run.get(first).filter(|file| &**file.table.metadata.key_range.min() <= key)
             else {
                 continue;
             };
             let hash = *hash.get_or_insert_with(|| Bloom::get_hash(key));
-            if let Some(found) = table.get(key, SeqNo::MAX, hash).map_err(error)? {
+            if let Some(found) =
+                self.handle(file, heat).get(key, SeqNo::MAX, hash).map_err(error)?
+            {
                 return Ok(row(found).1);
             }
         }
@@ -61,10 +121,11 @@ impl Tables {
         self: &'a Arc<Self>,
         bounds: &'a (Bound<Bytes>, Bound<Bytes>),
         direction: Direction,
+        heat: Heat,
     ) -> impl Iterator<Item = Source> + 'a {
         self.runs.iter().enumerate().filter_map(move |(number, run)| {
-            let first = run.partition_point(|table| is_before(table, &bounds.0));
-            let end = run.partition_point(|table| !is_after(table, &bounds.1));
+            let first = run.partition_point(|file| is_before(&file.table, &bounds.0));
+            let end = run.partition_point(|file| !is_after(&file.table, &bounds.1));
             if first >= end {
                 return None;
             }
@@ -72,7 +133,9 @@ impl Tables {
             let bounds = (bounds.0.clone().map(Slice::from), bounds.1.clone().map(Slice::from));
             // A table that fjall has written may have several versions of a key.
             let open = move |at: usize| {
-                Some(MvccStream::new(tables.runs.get(number)?.get(at)?.range(bounds.clone())))
+                Some(MvccStream::new(
+                    tables.handle(tables.runs.get(number)?.get(at)?, heat).range(bounds.clone()),
+                ))
             };
             let rows =
                 (first..end).filter_map(open).flatten().map(|found| found.map(row).map_err(error));

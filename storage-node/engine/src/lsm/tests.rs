@@ -181,7 +181,11 @@ fn reads_and_writes_go_on_while_every_tree_is_locked_as_for_a_sync() {
 #[test]
 fn readers_see_whole_batches_through_flushes_and_compactions() {
     let directory = tempfile::tempdir().unwrap();
-    let options = EngineOptions { memtable_size_bytes_max: 64 << 10, ..EngineOptions::default() };
+    let options = EngineOptions {
+        memtable_size_bytes_max: 64 << 10,
+        compaction_threads: 3,
+        ..EngineOptions::default()
+    };
     let engine = open_with(directory.path(), &options);
     write_round(&engine, 1);
     let first = engine.snapshot();
@@ -363,7 +367,7 @@ fn deletions_that_are_flushed_during_a_reclaim_get_a_reclaim_of_their_own() {
     let trees = Arc::clone(&engine.trees);
     // The reclaim cannot end before the next deletions are in the tree.
     let committing = trees.committing.lock();
-    engine.spawn("compact", compact::run).unwrap();
+    engine.spawn("compact", |core, trees| compact::run(core, trees, &Keyspace::ALL)).unwrap();
     wait_until("the first reclaim", || trees.tree(Keyspace::Items).tombstone_count() == 0);
     delete_and_register(&engine, 20..500);
     drop(committing);
@@ -388,4 +392,42 @@ fn a_few_large_rows_give_their_space_back_although_the_disk_has_room() {
     engine.write(deletions).unwrap();
     engine.persist().unwrap();
     wait_until("the compaction", || size_bytes() < 50_000);
+}
+
+/// Returns an engine whose files have 40,000 items, under their numbers.
+fn with_flushed_items(directory: &Path) -> LsmEngine {
+    let (engine, mut batch) = (open(directory), WriteBatch::new());
+    (0..40_000_u32)
+        .for_each(|number| batch.put(Keyspace::Items, number.to_be_bytes().to_vec(), vec![7; 100]));
+    engine.write(batch).unwrap();
+    engine.persist().unwrap();
+    engine
+}
+
+#[test]
+fn filters_and_indexes_of_items_take_no_memory_outside_the_cache() {
+    let directory = tempfile::tempdir().unwrap();
+    let view = with_flushed_items(directory.path()).core.view();
+    let tables = view.tables.of(Keyspace::Items).iter();
+    let pinned_bytes: usize =
+        tables.map(|table| table.pinned_filter_size() + table.pinned_block_index_size()).sum();
+    assert!((1..1_000).contains(&pinned_bytes), "{pinned_bytes}");
+}
+
+#[test]
+fn cold_items_and_held_scans_stay_out_of_the_cache() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = with_flushed_items(directory.path());
+    let cached_bytes = || engine.trees.tree(Keyspace::Items).tree_config().cache.size();
+    let [warm, cold] = [0_u32, 20_000].map(u32::to_be_bytes);
+    engine.set_cold(Arc::new(move |key| *key >= cold[..]));
+    assert!(engine.get(Keyspace::Items, &cold).unwrap().is_some());
+    assert_eq!(
+        engine.scan(Keyspace::Items, Included(&cold), Unbounded, Direction::Backward).count(),
+        20_000
+    );
+    assert_eq!(engine.hold(Keyspace::Items, Included(&warm), Unbounded).count(), 40_000);
+    assert_eq!(cached_bytes(), 0);
+    assert!(engine.get(Keyspace::Items, &warm).unwrap().is_some());
+    assert!(cached_bytes() > 0);
 }

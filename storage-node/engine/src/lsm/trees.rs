@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use lsm_tree::config::{
-    BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
+    BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy,
     RestartIntervalPolicy,
 };
 use lsm_tree::{
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::cut;
 use super::pacer::Pacers;
 use super::state::Core;
-use super::tables::Tables;
+use super::tables::{ColdCache, Tables};
 use crate::each::Each;
 use crate::tree::files::{io_error, table_path};
 use crate::tree::verify::error;
@@ -30,9 +30,12 @@ pub(super) const WATERMARK: SeqNo = 1 << 61;
 
 /// The most table files that are open at once.
 const OPEN_FILES_MAX: usize = 900;
+/// Cold reads get one in so many bytes of the cache.
+const COLD_CACHE_PART: u64 = 16;
 
 pub(super) struct Trees {
     root: PathBuf,
+    cold: ColdCache,
     trees: Each<(AnyTree, Arc<Pacers>)>,
     /// Numbers the versions of all trees.
     versions: SequenceNumberCounter,
@@ -59,7 +62,14 @@ pub(crate) fn empty(_: Keyspace, folder: &Path) -> Result<u64, EngineError> {
 }
 
 /// The layout of new tables. Young tables are short-lived and searched most, so they have larger filters and no compression.
-fn with_layout(config: Config) -> Config {
+fn with_layout(mut config: Config, keyspace: Keyspace) -> Config {
+    // These keyspaces grow without limit. Their filters and indexes are cut into blocks of 4 KiB, which live in the cache. That includes
+    // level 0, because a table can move from there to the last level without being rewritten.
+    if matches!(keyspace, Keyspace::Items | Keyspace::Changes) {
+        config = config
+            .filter_block_partitioning_policy(PinningPolicy::all(true))
+            .index_block_partitioning_policy(PinningPolicy::all(true));
+    }
     let filters = [
         BloomConstructionPolicy::FalsePositiveRate(0.0001),
         BloomConstructionPolicy::BitsPerKey(10.0),
@@ -87,7 +97,8 @@ impl Trees {
         let root = cut::root(directory);
         let flushes = SequenceNumberCounter::new(cut::restore(&root)? + 1);
         let versions = SequenceNumberCounter::new(2 * WATERMARK);
-        let cache = Arc::new(Cache::with_capacity_bytes(options.cache_size_bytes));
+        let cold_bytes = options.cache_size_bytes / COLD_CACHE_PART;
+        let cache = Arc::new(Cache::with_capacity_bytes(options.cache_size_bytes - cold_bytes));
         let open_files = Arc::new(DescriptorTable::new(OPEN_FILES_MAX));
         let trees = Each::try_new(|keyspace| {
             let folder = cut::folder(&root, keyspace);
@@ -96,15 +107,22 @@ impl Trees {
                 .use_cache(Arc::clone(&cache))
                 .use_descriptor_table(Some(Arc::clone(&open_files)))
                 .with_compaction_filter_factory(Some(Arc::<Pacers>::clone(&pacers)));
-            let tree = with_layout(config).open().map_err(error)?;
+            let tree = with_layout(config, keyspace).open().map_err(error)?;
             if let AnyTree::Standard(tree) = &tree {
                 pacers.table_ids.get_or_init(|| tree.table_id_counter.clone());
             }
             Ok::<_, EngineError>((tree, pacers))
         })?;
-        core.publish(Each::new(|keyspace| Arc::new(Tables::current(&trees.of(keyspace).0))), 0);
+        let cold =
+            ColdCache { blocks: Arc::new(Cache::with_capacity_bytes(cold_bytes)), open_files };
+        core.publish(
+            Each::new(|keyspace| {
+                Arc::new(Tables::current(&trees.of(keyspace).0, &cold, &Tables::default()))
+            }),
+            0,
+        );
         let (flushing, committing) = Default::default();
-        Ok(Self { root, trees, versions, flushes, flushing, committing })
+        Ok(Self { root, cold, trees, versions, flushes, flushing, committing })
     }
 
     pub(super) fn tree(&self, keyspace: Keyspace) -> &AnyTree {
@@ -145,8 +163,8 @@ impl Trees {
         let later_versions = self.versions.get();
         let published = core.view().tables.clone();
         let tables = Each::new(|keyspace| {
-            let (published, current) =
-                (published.of(keyspace), Tables::current(self.tree(keyspace)));
+            let published = published.of(keyspace);
+            let current = Tables::current(self.tree(keyspace), &self.cold, published);
             if current.version == published.version {
                 Arc::clone(published)
             } else {

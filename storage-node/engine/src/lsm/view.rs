@@ -6,9 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::memtable::{Memtable, NEWEST};
-use super::tables::Tables;
+use super::tables::{Heat, Tables};
 use crate::each::Each;
-use crate::{Direction, EngineError, EngineSnapshot, Keyspace, ScanIterator, is_empty_range};
+use crate::{
+    Direction, EngineError, EngineSnapshot, IsCold, Keyspace, ScanIterator, is_empty_range,
+};
 
 /// A key with its value, or with `None` for a tombstone.
 pub(super) type Row = (Bytes, Option<Bytes>);
@@ -23,6 +25,7 @@ pub(super) struct View {
     /// The memtables that wait for their flush, the newest first.
     pub(super) sealed: Vec<Arc<Memtable>>,
     pub(super) tables: Each<Arc<Tables>>,
+    pub(super) is_cold: Option<IsCold>,
 }
 
 impl View {
@@ -41,8 +44,19 @@ impl View {
         let in_sealed = || self.sealed.iter().find_map(|sealed| sealed.get(keyspace, key, NEWEST));
         match self.active.get(keyspace, key, batch).or_else(in_sealed) {
             Some(found) => Ok(found),
-            None => self.tables.of(keyspace).get(key),
+            None => self.tables.of(keyspace).get(key, self.heat(keyspace, key)),
         }
+    }
+
+    fn heat(&self, keyspace: Keyspace, key: &[u8]) -> Heat {
+        let is_cold = keyspace == Keyspace::Items
+            && self.is_cold.as_ref().is_some_and(|is_cold| is_cold(key));
+        if is_cold { Heat::Cold } else { Heat::Warm }
+    }
+
+    /// Returns this view for a reader that passes over the items once.
+    pub(super) fn all_cold(&self) -> Self {
+        Self { is_cold: Some(Arc::new(|_| true)), ..self.clone() }
     }
 
     /// The state to which a crash would lead.
@@ -93,13 +107,17 @@ impl Snapshot {
         if is_empty_range(lower, upper) {
             return Box::new(std::iter::empty());
         }
-        let View { active, sealed, tables } = &*self.view;
+        let View { active, sealed, tables, .. } = &*self.view;
+        let heat = match lower {
+            Bound::Included(key) | Bound::Excluded(key) => self.view.heat(keyspace, key),
+            Bound::Unbounded => Heat::Warm,
+        };
         let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
         let memtables =
             [(active, self.batch)].into_iter().chain(sealed.iter().map(|it| (it, NEWEST)));
         let sources = memtables
             .map(|(memtable, batch)| memtable_source(memtable, keyspace, &bounds, direction, batch))
-            .chain(tables.of(keyspace).sources(&bounds, direction));
+            .chain(tables.of(keyspace).sources(&bounds, direction, heat));
         Box::new(Merged::new(sources, direction).filter_map(|row| match row {
             Ok((key, value)) => Some(Ok((key, value?))),
             Err(error) => Some(Err(error)),

@@ -22,6 +22,12 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 const LAG_ENTRIES_MAX: u64 = 1024;
 
 impl GroupHandle {
+    /// Returns the members that this leader is sending a snapshot, each with the bytes and the time so far.
+    #[must_use]
+    pub fn snapshots_in_flight(&self) -> Vec<(NodeId, (u64, Duration))> {
+        self.inner.outbox.progress()
+    }
+
     /// Whether the group has exactly these members, as far as this node knows, and no change of them is under way.
     #[must_use]
     pub fn has_members(&self, wanted: &GroupMembers) -> bool {

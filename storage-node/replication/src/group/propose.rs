@@ -56,6 +56,12 @@ impl Queued for Proposal {
 }
 
 impl GroupHandle {
+    /// Whether a command may add to counters ([`stator_types::counter`]).
+    #[must_use]
+    pub fn has_counters(&self) -> bool {
+        self.inner.levels.has_counters()
+    }
+
     /// Writes a command to the group's log, and waits until this node has applied it or until `deadline`.
     ///
     /// # Cancel safety

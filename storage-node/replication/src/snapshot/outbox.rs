@@ -41,6 +41,7 @@ pub(crate) struct Outgoing {
     pub(crate) offset: u64,
     /// When it took the last of them.
     progressed: Instant,
+    began: Instant,
 }
 
 impl Outgoing {
@@ -77,6 +78,7 @@ impl Outbox {
             cursor: BlockCursor::default(),
             offset: 0,
             progressed: Instant::now(),
+            began: Instant::now(),
         })
     }
 
@@ -91,6 +93,15 @@ impl Outbox {
     /// Forgets a transfer that has ended, or that the member does not continue.
     pub(crate) fn end(&self, to: NodeId) {
         self.to.lock().remove(&to);
+    }
+
+    /// Returns the receiver of each transfer, with the bytes that it has taken and the time since the transfer began.
+    pub(crate) fn progress(&self) -> Vec<(NodeId, (u64, Duration))> {
+        self.to
+            .lock()
+            .iter()
+            .map(|(to, outgoing)| (*to, (outgoing.offset, outgoing.began.elapsed())))
+            .collect()
     }
 
     /// Forgets all transfers.

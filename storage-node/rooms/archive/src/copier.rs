@@ -237,7 +237,7 @@ impl<'a> Copier<'a> {
         let ended = match self.held {
             Some(period) => period.ended,
             // After every timestamp that was applied here. An item that was removed meanwhile has left no timestamp in the copy.
-            None => self.leader()?.local.replica.next_hlc().0,
+            None => self.readable()?.local.replica.next_hlc().0,
         };
         Ok(CopyAnswer::Done {
             files: self.files.iter().map(copied_file).collect(),
@@ -265,11 +265,15 @@ impl<'a> Copier<'a> {
         leader.map_err(|_| Stop::Abandoned)
     }
 
-    /// Returns the leader if its replica is readable. Once another node leads, a snapshot may
+    /// Returns the leader if its replica is readable and the partition has not ended. Once another node leads, a snapshot may
     /// replace the items.
     fn readable(&self) -> Result<Leader, Stop> {
         let leader = self.leader()?;
         leader.local.check_readable().map_err(|_| Stop::Abandoned)?;
+        // The successors take the later writes, and nodes remove the items of a partition that has moved.
+        let (state, row) = (self.archive.cluster.engine.snapshot(), self.partition);
+        stator_group::stage::check_whole(&*state, row.group_id, row.partition_id, row.epoch)
+            .map_err(|_| Stop::Abandoned)?;
         Ok(leader)
     }
 

@@ -159,7 +159,7 @@ fn read(
         let started = Instant::now();
         let (mut step, mut bytes) = (Vec::new(), 0);
         let has_more = items.read(|key, value| {
-            bytes += value.len();
+            bytes += stator_table::ItemHeader::opened_len(&value);
             let stored = table_key.open_item(key, value)?;
             size_bytes += stored.size_bytes as u64;
             step.push(stored);

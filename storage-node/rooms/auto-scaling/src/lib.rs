@@ -19,6 +19,7 @@ use stator_core::room::Room;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_kit::task::boxed;
 use stator_model::error::{ApiError, Usage};
+use stator_model::limits::Quotas;
 use stator_replication::NodeId;
 use stator_scaling::{Account, Command, Context, Kind, Meter, Reading, Resource, describe_replica};
 use stator_tables::describe::table_description;
@@ -38,6 +39,7 @@ pub struct AutoScaler {
     pub cluster: Arc<Cluster>,
     measure_every: Duration,
     unsupported_settings: UnsupportedSettings,
+    quotas: Quotas,
     /// See [`Reading::run`].
     run: std::sync::OnceLock<u128>,
 }
@@ -60,6 +62,7 @@ impl AutoScaler {
         Arc::new(Self {
             cluster: Arc::clone(cluster),
             measure_every: upkeep.auto_scaling,
+            quotas: upkeep.quotas,
             unsupported_settings,
             run: std::sync::OnceLock::new(),
         })
@@ -94,6 +97,7 @@ impl AutoScaler {
         let context = Context {
             targets: &state.scalable_targets,
             former: &state.former_targets,
+            units_max: self.quotas.table_units.unsigned_abs(),
             provisioning: &|resource| provisioning(&state, resource),
             account: self.account(),
             now_millis: self.cluster.now_millis(),
@@ -218,6 +222,7 @@ impl AutoScaler {
                 unsupported_settings: self.unsupported_settings,
                 is_alone: cluster.is_alone(),
                 sizes: &sizes,
+                quotas: self.quotas,
                 backups: Ok(()),
             };
             plan::step(planner, resource, meter, state, counters)

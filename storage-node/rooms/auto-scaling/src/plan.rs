@@ -24,10 +24,10 @@ pub(super) fn check_level(state: &CatalogState) -> Result<(), ApiError> {
 /// Plans the command in `body`. The answer is a `Result` in JSON, because DynamoDB lacks the error codes of Application Auto
 /// Scaling.
 pub fn command(
+    planner: Planner<'_>,
     body: &[u8],
     state: &CatalogState,
     cluster: &ClusterRow,
-    now_millis: u64,
 ) -> Result<Change, ApiError> {
     check_level(state)?;
     let command: Command = serde_json::from_slice(body)
@@ -37,7 +37,8 @@ pub fn command(
         former: &state.former_targets,
         provisioning: &|resource| provisioning(state, resource),
         account: Account { region: &cluster.region, id: &cluster.account_id },
-        now_millis,
+        units_max: planner.quotas.table_units.unsigned_abs(),
+        now_millis: planner.now_millis,
     });
     let mut rows = Vec::new();
     let answer = outcome.map(|Outcome { changes, former, response }| {
@@ -72,8 +73,15 @@ pub(super) fn step(
         Ok(())
     };
     let (targets, capacity) = (&state.scalable_targets, provisioning(state, resource).capacity());
-    let changed =
-        stator_scaling::step(resource, targets, capacity, meter, planner.now_millis, &mut update);
+    let changed = stator_scaling::step(
+        resource,
+        targets,
+        capacity,
+        meter,
+        planner.quotas.table_units.unsigned_abs(),
+        planner.now_millis,
+        &mut update,
+    );
     rows.extend(changed.iter().map(|target| (target_key(target.id()), Some(target.encode()))));
     Change::of_rows(rows, Vec::new())
 }

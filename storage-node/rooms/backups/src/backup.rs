@@ -42,7 +42,7 @@ use super::retry::{Failure, JobError, RetryBudget, RetryLater, retry};
 use super::table_copy::TableCopy;
 use crate::archives::table_by_id;
 use crate::describe::{arn_of_backup, global_region, recorded_table};
-use crate::lineage::groups_for_store;
+use crate::lineage::{groups_for_store, joined};
 
 /// The pause before retrying the last backup of a deleted table. By then the leaders of the partitions have forgotten the copies of
 /// the failed attempt.
@@ -195,7 +195,7 @@ impl Backups {
             cut,
             size_bytes: copy.bytes,
             item_count: copy.items,
-            partitions: copy.partitions,
+            partitions: joined(copy.partitions),
         };
         Ok(finish(self, history, &path, &manifest).await?.into())
     }
@@ -261,7 +261,9 @@ impl Backups {
             if let Some(span) = open.filter(|span| Some(*span) != lost)
                 && recorded == open
                 && table.row.readers_settled
-                && !table.row.is_handing_over()
+                && state.may_begin_copy(table)
+// A held copy cannot follow a partition to its successors.
+&& (row.recording == RecordingRow::Throughout || !table.row.is_handing_over())
             {
                 return Ok((Arc::clone(table), span));
             }

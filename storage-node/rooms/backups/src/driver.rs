@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use stator_backup_files::check::Depth;
 use stator_catalog::CatalogState;
-use stator_catalog::rows::{BackupIdRow, TransferKind};
+use stator_catalog::rows::{BackupIdRow, TransferCountsRow, TransferKind};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::FormatLevel;
 use tokio::time::{Instant, sleep_until};
@@ -61,6 +61,13 @@ pub trait TransferJobs: Send + Sync {
         kind: TransferKind,
         id: BackupIdRow,
     ) -> BoxFuture<'static, Result<Done, RetryLater>>;
+
+    /// Loads files of an import for the leader of the meta group. `None` if the leader has to load them itself.
+    fn import_for_leader(
+        self: Arc<Self>,
+        id: BackupIdRow,
+        files: Vec<(String, u64)>,
+    ) -> BoxFuture<'static, Option<TransferCountsRow>>;
 
     /// Deletes the row and the files of an expired transfer.
     fn forget(self: Arc<Self>, id: BackupIdRow) -> BoxFuture<'static, Result<Done, RetryLater>>;

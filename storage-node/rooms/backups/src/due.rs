@@ -286,7 +286,7 @@ fn of_table(
         if let Some((_, since_millis)) = recovery
             && state.check_accessible(table.storage_id()).is_ok()
             && table.row.readers_settled
-            && !table.row.is_handing_over()
+            && state.may_begin_copy(table)
             && (needs_copy(span, since_millis, now_millis, memory.grown.get(&id).copied())
                 || has_broken_newest_copy(state, id, span)
                 || span.copies.last().is_some_and(has_old_keys))

@@ -19,6 +19,7 @@
 //! | [`window`] | between which times a table can be restored |
 //! | [`source`], `changes`, [`reading`] | find and merge the files that hold a table as of a timestamp |
 //! | `restore`, [`load`] | fill a new table |
+//! | [`delegation`] | spread the parts of a restore or import over the nodes |
 //! | `comparison` | verify a restored table against its source files |
 //! | `request`, `describe` | handle client requests, and describe backups |
 //! | `restore_cluster` | restore all tables of a lost cluster |
@@ -32,6 +33,7 @@ pub mod backup;
 mod changes;
 mod check;
 mod comparison;
+pub mod delegation;
 pub mod describe;
 pub mod driver;
 pub mod due;
@@ -79,6 +81,8 @@ pub struct Backups {
     archive: Arc<Archive>,
     timing: StoreTiming,
     store_work: StoreWork,
+    pins: table_copy::Pins,
+    delegated: delegation::Delegated,
     /// This node's view of the second store, to which backups are mirrored.
     pub second: SecondStore,
     /// Days of recovery for tables that never set it.
@@ -134,6 +138,8 @@ impl Backups {
             archive: Arc::clone(archive),
             timing: options.timing,
             store_work: StoreWork::default(),
+            pins: Default::default(),
+            delegated: Default::default(),
             second: SecondStore::new(second),
             recovery_days: options.recovery_days,
             schedule: options.schedule,

@@ -1,7 +1,7 @@
-//! Continues a table's archive when partitions split and move.
+//! Continues a table's archive when partitions split, move and merge.
 //!
 //! Before a partition ends, its span gets a file for each successor. A restore takes the changes of a copied partition together
-//! with those of all its descendants. Descendants hold only keys of that partition, because archived partitions do not merge. A successor
+//! with those of all its descendants. Copied partitions that have merged since are restored as one ([`joined`]). A successor
 //! that never served has no changes, so its file does no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,11 @@ impl Lineage {
         let with_changes = partitions_with_changes(store, span).await?;
         let mut lineage = Self { span: span.to_owned(), with_changes, ..Self::default() };
         for file in store.list(&names::lineage(span)).await? {
+            if let Some((both, successor)) = names::parse_merge(&file.path) {
+                for id in both {
+                    lineage.successors.entry(id).or_default().push(successor);
+                }
+            }
             match names::parse_lineage(&file.path) {
                 Some((id, Some(successor))) => {
                     lineage.successors.entry(id).or_default().push(successor)
@@ -68,22 +73,44 @@ impl Lineage {
         self.with_changes.iter().copied()
     }
 
-    /// Checks that every partition that is newer than the copy and has changes descends from a copied partition.
-    pub(super) fn check(&self, copy: &[PartitionFiles]) -> Result<(), JobError> {
-        let newest = copy.iter().map(|files| files.partition).max().unwrap_or(u64::MAX);
-        let known: BTreeSet<u64> =
-            copy.iter().flat_map(|files| self.family(files).into_keys()).collect();
-        match self
-            .with_changes()
-            .find(|id| *id > newest && !known.contains(id))
-            .filter(|_| !faults::has(Fault::SuccessorsIgnored))
-        {
-            Some(id) => Err(JobError::Permanent(format!(
-                "a file in {} that leads to partition {id} is missing in the backup store",
-                names::lineage(&self.span)
-            ))),
-            None => Ok(()),
+    /// Checks that every partition that has changes after the copy descends from a copied partition.
+    pub(super) async fn check(
+        &self,
+        store: &BackupStore,
+        copy: &[PartitionFiles],
+    ) -> Result<(), JobError> {
+        // A successor has a greater id, so one pass downwards finds all ancestors.
+        let mut known = BTreeSet::from_iter(copy.iter().map(|files| files.partition));
+        for (id, successors) in self.successors.iter().rev() {
+            if successors.iter().any(|successor| known.contains(successor)) {
+                known.insert(*id);
+            }
         }
+        known.extend(copy.iter().flat_map(|files| self.family(files).into_keys()));
+        let Some(began) = copy
+            .iter()
+            .map(|files| files.began)
+            .min()
+            .filter(|_| !faults::has(Fault::SuccessorsIgnored))
+        else {
+            return Ok(());
+        };
+        for &id in self.with_changes.difference(&known) {
+            // The loss of a file that leads to the copy does no harm.
+            let mut is_older = true;
+            for_each_file(store, &names::changes(&self.span, id), String::new(), |files| {
+                is_older = files.iter().all(|file| file.entry.last <= began);
+                is_older
+            })
+            .await?;
+            if !is_older {
+                return Err(JobError::Permanent(format!(
+                    "a file in {} that leads to partition {id} is missing in the backup store",
+                    names::lineage(&self.span)
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Maps the copied partition and each descendant to the log position after which the copy lacks its changes.
@@ -137,6 +164,27 @@ impl Lineage {
         }
         Ok(changes)
     }
+}
+
+/// Joins the neighbours that need the same file of changes, because their descendants have merged.
+///
+/// Such a file has keys of both. Read apart, both would yield the items in it, and one might lack their later changes.
+pub(super) fn joined(partitions: Vec<PartitionFiles>) -> Vec<PartitionFiles> {
+    let (mut all, mut paths) = (Vec::<PartitionFiles>::new(), BTreeSet::new());
+    for mut files in partitions {
+        let count = files.changes.len();
+        files.changes.retain(|file| paths.insert(file.path.clone()));
+        match all.last_mut().filter(|_| files.changes.len() < count) {
+            Some(last) => {
+                (last.began, last.ended) =
+                    (last.began.min(files.began), last.ended.max(files.ended));
+                last.items.append(&mut files.items);
+                last.changes.append(&mut files.changes);
+            }
+            None => all.push(files),
+        }
+    }
+    all
 }
 
 /// Returns the groups of the successors that are newer than the span's `table.json`.
@@ -205,6 +253,10 @@ impl ArchiveLineage for Backups {
         span.is_none_or(|span| span.settings_hash == settings_hash(table, state))
     }
 
+    fn partitions_being_copied(&self) -> BTreeSet<stator_catalog::PartitionId> {
+        self.pins.all()
+    }
+
     fn note_successors<'a>(
         &'a self,
         table: &'a Table,
@@ -233,16 +285,19 @@ impl Backups {
             table.row.extras.archive.filter(|_| reshape.storage_id == table.row.storage_id);
         let Some(archive) = archive else { return Ok(()) };
         let span = names::span(&table_uuid(table.row.table_id), archive.span_millis);
-        for partition in reshape.sources.iter().map(|source| source.partition_id) {
-            for row in &reshape.successors {
-                let (successor, group) = (row.partition_id.0, Some(row.group_id.0));
-                let path = names::lineage_successor(&span, partition.0, successor);
-                let body = write(&SuccessorManifest { partition: partition.0, successor, group });
-                self.archive
-                    .put_in_span(archive.span_millis, &path, body)
-                    .await
-                    .map_err(|_| Refusal::NotExecuted)?;
-            }
+        let mut sources = reshape.sources.iter().map(|source| source.partition_id.0);
+        let (Some(partition), second) = (sources.next(), sources.next()) else { return Ok(()) };
+        for row in &reshape.successors {
+            let (successor, group) = (row.partition_id.0, Some(row.group_id.0));
+            let path = match second {
+                Some(second) => names::lineage_merge(&span, [partition, second], successor),
+                None => names::lineage_successor(&span, partition, successor),
+            };
+            let body = write(&SuccessorManifest { partition, successor, group });
+            self.archive
+                .put_in_span(archive.span_millis, &path, body)
+                .await
+                .map_err(|_| Refusal::NotExecuted)?;
         }
         Ok(())
     }
@@ -250,17 +305,22 @@ impl Backups {
     /// Waits until a group that is new to the table has archived as far as the source group. `table.json` must not name it earlier, or the
     /// latest restorable time would move backwards.
     pub(super) async fn await_new_group(&self, table: &Table) -> Result<(), Refusal> {
-        let reshape = table.row.extras.layout.reshape.as_ref();
-        let reshape = reshape.filter(|reshape| reshape.storage_id == table.row.storage_id);
-        let Some((reshape, copy)) = reshape.and_then(|row| Some((row, row.target()?))) else {
-            return Ok(());
-        };
+        let own = table
+            .row
+            .extras
+            .layout
+            .reshapes
+            .iter()
+            .filter(|row| row.storage_id == table.row.storage_id);
+        let moves = own.filter_map(|row| Some((row.source_group(), row.target()?.group_id)));
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let old =
-            self.archive.archive_progress(reshape.source_group(), Hlc::ZERO, deadline).await?;
-        let wanted = Hlc(old.through.max(1));
-        let new = self.archive.archive_progress(copy.group_id, wanted, deadline).await?;
-        if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
+        let waits = moves.map(|(source, target)| async move {
+            let old = self.archive.archive_progress(source, Hlc::ZERO, deadline).await?;
+            let wanted = Hlc(old.through.max(1));
+            let new = self.archive.archive_progress(target, wanted, deadline).await?;
+            if new.through >= wanted.0 { Ok(()) } else { Err(Refusal::NotExecuted) }
+        });
+        futures::future::try_join_all(Vec::from_iter(waits)).await.map(drop)
     }
 
     /// Asks the groups to rewrite their manifests, which are missing or stale in the store. Returns a transient error for the caller to
@@ -301,5 +361,52 @@ impl Backups {
             Ok::<(), JobError>(())
         };
         noted.await.map_err(|_| Refusal::NotExecuted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use stator_backup_files::names::ChangeFile;
+
+    use super::*;
+
+    /// 1 moved to 3 before the copy at timestamp 10. Then 2 moved to 4, and 4 merged with 9.
+    #[tokio::test]
+    async fn a_lost_lineage_file_is_noticed_if_the_restore_needs_it() {
+        let (from, began) = (ChangePosition::default(), Hlc(10));
+        let copy = [2, 9, 3].map(|partition| PartitionFiles {
+            partition,
+            from,
+            began,
+            ended: began,
+            items: Vec::new(),
+            changes: Vec::new(),
+        });
+        let files = [
+            names::lineage_successor("s", 1, 3),
+            names::lineage_successor("s", 2, 4),
+            names::lineage_merge("s", [4, 9], 10),
+        ];
+        assert_eq!(names::parse_lineage(&files[2]), None);
+        for (lost, is_whole) in files.iter().zip([true, false, false]) {
+            let store = BackupStore::in_memory();
+            let changes = [(1, Hlc(5)), (4, Hlc(20)), (10, Hlc(30))].map(|(id, last)| {
+                let entry = FileEntry {
+                    path: String::new(),
+                    size_bytes: 0,
+                    sha256: "0".repeat(64),
+                    items: 1,
+                    first: last,
+                    last,
+                };
+                ChangeFile::new(&names::changes("s", id), from, from, entry).entry.path
+            });
+            for path in files.iter().chain(&changes).filter(|path| *path != lost) {
+                store.put(path, Bytes::new()).await.unwrap();
+            }
+            let lineage = Lineage::of(&store, "s").await.unwrap();
+            assert_eq!(lineage.check(&store, &copy).await.is_ok(), is_whole, "{lost}");
+        }
     }
 }

@@ -29,6 +29,7 @@ use stator_table::codec::{attributes_to_bytes, decode_attributes};
 use stator_table::keys::{hash_prefix, item_key};
 use stator_table::version::Version;
 use stator_types::Hlc;
+use stator_types::counter::Count;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
@@ -38,6 +39,8 @@ use super::retry::{Failure, JobError, RetryBudget};
 
 /// The size of the items at which a batch is full. The log writes that in a few milliseconds, which bounds the delay for other tables.
 const BATCH_SIZE_BYTES: usize = 1 << 20;
+/// The size limit for the unfinished batches of all partitions together.
+const GATHERED_SIZE_BYTES: usize = 16 << 20;
 /// The size limit for a batch including its index entries.
 const WRITTEN_SIZE_BYTES: usize = 4 << 20;
 /// The most items and index entries in a batch. Even a slow leader must prepare them well before the router retries, or the load would
@@ -89,8 +92,12 @@ impl Batches {
     /// Begins with no rows. The more indexes `table` has, the smaller its batches are.
     pub fn new(table: Arc<Table>) -> Self {
         let indexes = table.local_indexes.len() + table.global_indexes.len();
+        // Compressing a byte takes much longer than logging it.
+        let cost = if table.row.infrequent_access == Some(true) { 8 } else { 1 };
         Self {
-            size_bytes_max: BATCH_SIZE_BYTES.min(WRITTEN_SIZE_BYTES / (indexes + 1)),
+            size_bytes_max: (BATCH_SIZE_BYTES / cost)
+                .min(WRITTEN_SIZE_BYTES / (indexes + 1))
+                .min(GATHERED_SIZE_BYTES / table.row.partitions.len().max(1)),
             items_max: WRITTEN_MAX / (indexes + 1),
             table,
             by_partition: BTreeMap::new(),
@@ -282,12 +289,19 @@ impl Backups {
         message: &LoadMessage,
         deadline: Instant,
     ) -> Result<LoadAnswer, Refusal> {
-        let (table, partition) = self.loaded_partition(message, deadline).await?;
+        if self.loaded_partition(message).is_err() {
+            self.cluster.catch_up(deadline).await?;
+        }
+        let (table, partition) = self.loaded_partition(message)?;
         let local = self.cluster.local_group(partition.group_id)?;
+        // A late batch must not overwrite a client's write. Catching up reveals that an earlier leader may have taken one. This
+        // leader takes one only after its catalog shows that the load is over.
+        let leader = local.lead()?;
+        self.cluster.catch_up(deadline).await?;
         let id = partition.partition_id;
         let first = hash_prefix(table.storage_id(), partition.first_hash);
         let latch = local.latch(&first, deadline).await?;
-        let leader = local.lead()?;
+        self.loaded_partition(message)?;
         let led = leader.check(&partition)?.with_readers(&self.cluster.catalog, &table)?;
         let waiting = local.backlog.waiting(id);
         if message.items.is_empty() {
@@ -306,23 +320,19 @@ impl Backups {
     }
 
     /// Resolves the message's table and partition, provided that its job is loading that table.
-    async fn loaded_partition(
+    fn loaded_partition(
         &self,
         message: &LoadMessage,
-        deadline: Instant,
     ) -> Result<(Arc<Table>, PartitionRow), Refusal> {
-        let find = || {
-            let table = self.cluster.catalog.table(&message.table)?;
-            let is_loaded = table.row.extras.loading == Some(message.job)
-                && table.row.status == TableStatusRow::Creating;
-            let partition = table.partition_at(message.route).filter(|_| is_loaded)?.clone();
-            Some((table, partition))
-        };
-        if let Some(found) = find() {
-            return Ok(found);
-        }
-        self.cluster.catch_up(deadline).await?;
-        find().ok_or(Refusal::StaleRoute)
+        let table = self.cluster.catalog.table(&message.table).ok_or(Refusal::StaleRoute)?;
+        let is_loaded = table.row.extras.loading == Some(message.job)
+            && table.row.status == TableStatusRow::Creating;
+        let partition = table
+            .partition_at(message.route)
+            .filter(|_| is_loaded)
+            .ok_or(Refusal::StaleRoute)?
+            .clone();
+        Ok((table, partition))
     }
 
     /// Converts a batch into the changes of a log entry.
@@ -340,7 +350,13 @@ impl Backups {
                     StoredItem::with_origin(&item.attributes, item.size_bytes, hlc, item.origin),
                 )
             });
-            return led.puts(puts);
+            // Reading the old values would slow the load down. So all items count as new, until the leader has scanned the partition.
+            let (mut changes, mut count) = (led.puts(puts)?, Count::default());
+            items
+                .iter()
+                .for_each(|item| count += Count { items: 1, bytes: item.size_bytes.into() });
+            changes.tally(led.partition().partition_id, led.table.storage_id(), count);
+            return Ok(changes);
         }
         let mut changes = led.opening();
         for item in items {

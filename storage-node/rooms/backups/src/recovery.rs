@@ -36,8 +36,8 @@ impl Backups {
         let archive = state.archives.get(&table_id);
         let span = archive.and_then(|row| row.open_span());
         let begun = span.and_then(|span| Some((span.began_millis, span.copying_millis?)));
-        // No handover can start now that `copying_millis` is set.
-        let table = table_by_id(&state, table_id).filter(|table| !table.row.is_handing_over());
+        // No merge can hand over now that `copying_millis` is set.
+        let table = table_by_id(&state, table_id).filter(|table| state.may_begin_copy(table));
         let (Some(table), Some((span, name))) = (table, begun) else {
             return Ok(Done::default());
         };

@@ -15,6 +15,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use stator_backup_files::manifest::PartitionFiles;
 use stator_backup_files::merge::{Merge, Row};
 use stator_catalog::Table;
+use stator_catalog::message::load::{Part, PartAnswer};
 use stator_catalog::rows::{ContentsRow, JobRow, JobStateRow, LoadId, Row as _, job_key};
 use stator_core::change::Change;
 use stator_formats::FormatLevel;
@@ -26,6 +27,7 @@ use tokio::sync::mpsc;
 
 use self::plan::{failed_restore, finished_restore};
 use super::Backups;
+use super::delegation::Crew;
 use super::driver::Done;
 use super::load::{Batch, Batches, LoadRow};
 use super::reading::Rows;
@@ -33,7 +35,7 @@ use super::retry::{Failure, JobError, RetryLater, retry, retry_long};
 use super::source::Source;
 use crate::describe::global_region;
 
-/// How many partitions of a table are restored concurrently. Each takes a thread, and memory for files and changes.
+/// How many partitions of a table one node restores concurrently. Each takes a thread, and memory for files and changes.
 const UNITS_AT_ONCE: usize = 2;
 /// Batches that wait for their partition.
 const BATCHES_AHEAD: usize = 4;
@@ -84,19 +86,43 @@ impl Backups {
         let keys = source.table.request().map_err(Failure)?.settings.key_schema;
         let left = source.partitions.iter();
         let left = left.filter(|files| !job.units_done.contains(&files.partition));
-        let (source, keys, table) = (&source, &keys, &table);
+        let (source, keys, table, crew) =
+            (&source, &keys, &table, &Crew::of(&self.cluster, UNITS_AT_ONCE));
         let units = left.map(|files| async move {
             let restore = || self.restore_partition(source, files, keys, table, job.id);
-            let contents = retry_long(restore).await?;
+            let part = Part::Restore(job.id, serde_json::to_vec(files).unwrap_or_default().into());
+            let size_bytes =
+                files.items.iter().chain(&files.changes).map(|file| file.size_bytes).sum();
+            let result = |answer| match answer {
+                PartAnswer::Restored(contents) => Some(Ok(contents)),
+                _ => None,
+            };
+            let contents =
+                crew.load((part, size_bytes), result, Box::pin(retry_long(restore))).await?;
             // Retry, because an error here would fail the whole restore and remove its table.
             retry(|| self.note_unit(job.id, files.partition, contents)).await?;
             Ok::<u64, Failure>(contents.items)
         });
         let units: Vec<_> = units.collect();
-        let units = futures::stream::iter(units).buffer_unordered(UNITS_AT_ONCE);
+        let units = futures::stream::iter(units).buffer_unordered(crew.at_once);
         let items: Vec<u64> = units.try_collect().await?;
         self.until_indexed(table, job.id).await?;
         Ok(job.contents.items + items.iter().sum::<u64>())
+    }
+
+    /// Loads a unit that the leader has delegated. `files` is its `PartitionFiles` as JSON.
+    pub(super) async fn restore_for_leader(&self, id: LoadId, files: &[u8]) -> Option<ContentsRow> {
+        let job = Arc::clone(self.cluster.catalog.current().jobs.get(&id)?);
+        let table = self.cluster.catalog.table(&job.restore()?.table_name)?;
+        let known = self.delegated.source.lock().clone().filter(|(known, _)| *known == id);
+        let source = match known {
+            Some((_, source)) => source,
+            None => Arc::new(Source { partitions: Vec::new(), ..self.source_of(&job).await.ok()? }),
+        };
+        *self.delegated.source.lock() = Some((id, Arc::clone(&source)));
+        let (keys, files) =
+            (source.table.request().ok()?.settings.key_schema, serde_json::from_slice(files).ok()?);
+        self.restore_partition(&source, &files, &keys, &table, id).await.ok()
     }
 
     /// Notes that a unit of a job is done.

@@ -18,7 +18,7 @@ use stator_model::operations::stream_label;
 use stator_replication::GroupId;
 use stator_types::Hlc;
 
-use super::lineage::{Lineage, groups_since};
+use super::lineage::{Lineage, groups_since, joined};
 use super::retry::JobError;
 
 /// The files that hold a table as of a timestamp.
@@ -132,7 +132,7 @@ impl Source {
     ) -> Result<Self, JobError> {
         let (_, marks) = GroupFiles::default().reach_of(cluster, &span.manifest).await?;
         let lineage = Lineage::of(cluster, &span.folder).await?;
-        lineage.check(&copy.manifest.partitions)?;
+        lineage.check(cluster, &copy.manifest.partitions).await?;
         let within = copy.folder.strip_prefix(&span.folder).unwrap_or_default();
         let within = within.trim_start_matches('/');
         let mut partitions = copy.manifest.partitions.clone();
@@ -148,7 +148,7 @@ impl Source {
             store: cluster.folder(&span.folder)?,
             table: span.manifest.table.clone(),
             cut,
-            partitions,
+            partitions: joined(partitions),
         })
     }
 }

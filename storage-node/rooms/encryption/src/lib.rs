@@ -8,7 +8,7 @@ pub mod customer;
 mod master;
 pub mod metrics;
 mod orders;
-mod sweep;
+pub mod sweep;
 mod tables;
 
 use std::sync::Arc;
@@ -44,6 +44,9 @@ pub struct Encryption {
 
 impl Room for Encryption {
     fn start(self: Arc<Self>) {
+        self.cluster.run_as_meta_leader("compress tables", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.compress_tables()).await;
+        });
         if self.source.master_key_ids().is_empty() {
             return;
         }
@@ -87,7 +90,7 @@ impl Encryption {
             Ok(Change::of_rows(plan(state, counters)?, Vec::new()))
         });
         if let Err(refusal) = changed.await {
-            tracing::debug!(?refusal, "cannot change data keys; will retry");
+            tracing::debug!(?refusal, "cannot change the catalog; will retry");
         }
     }
 }

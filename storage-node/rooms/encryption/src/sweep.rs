@@ -1,9 +1,10 @@
-//! Encrypts the items that are older than their table's newest key.
+//! Encrypts the items that are older than their table's newest key, and compresses those that are older than its class.
 //!
 //! The leader of the meta group walks the table by position, so splits and moves do not disturb it. The leader of each partition
 //! rewrites items and local index entries under the items' latches, with their headers unchanged. Entries of global indexes go
 //! through the outbox as in a backfill, in order with the writes of clients. Streams and the archive get no record.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_catalog::Table;
 use stator_catalog::bounds::holder_of;
+use stator_catalog::class::{CompressionRow, compression_key};
 use stator_catalog::message::{Refusal, SweepMessage};
-use stator_catalog::rows::PartitionRow;
 use stator_catalog::rows::keys::DataKeyRow;
+use stator_catalog::rows::{PartitionRow, Row as _};
+use stator_core::routing::calls::Compress;
 use stator_core::routing::{REQUEST_TIMEOUT, deadline_in};
 use stator_engine::{Direction, Keyspace};
 use stator_group::LocalGroup;
@@ -21,7 +24,9 @@ use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Unconfirmed};
 use stator_group::partition::LedPartition;
 use stator_kit::task::boxed;
+use stator_table::ItemHeader;
 use stator_table::changes::backfill;
+use stator_table::compression::may_shrink;
 use stator_table::keys::{borrowed, in_epoch, position_of_key};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -32,14 +37,58 @@ const STEP_SIZE_BYTES_MAX: usize = 256 << 10;
 /// After this time the position is saved, and the next table has its turn.
 const TURN: Duration = Duration::from_secs(5);
 
+/// Why the items of a table are rewritten.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sweep {
+    /// The table has a new data key.
+    Encrypt,
+    /// The table has got the class `STANDARD_INFREQUENT_ACCESS`.
+    Compress,
+}
+
 impl Encryption {
+    /// Takes a turn in each table whose items are still to be compressed, and removes the rows of tables that no longer compress.
+    pub(super) async fn compress_tables(&self) {
+        let seen = self.cluster.catalog.current();
+        let mut obsolete = BTreeSet::from_iter(seen.compressions.keys().copied());
+        for table in seen.tables.values().filter(|table| self.cluster.catalog.compresses(table)) {
+            let storage_id = table.storage_id();
+            obsolete.remove(&storage_id);
+            let first = || Some(Bytes::from_static(&[0; 8]));
+            let Some(from) =
+                seen.compressions.get(&storage_id).map_or_else(first, |row| row.from.clone())
+            else {
+                continue;
+            };
+            let row = CompressionRow {
+                storage_id,
+                from: self.sweep_turn(table, from.clone(), Sweep::Compress).await,
+            };
+            if row.from.is_none() {
+                tracing::info!(table = table.row.name, "compressed the existing items");
+            }
+            if row.from != Some(from) {
+                self.write_rows(&|_, _| {
+                    Ok(vec![(compression_key(storage_id), Some(row.encode()))])
+                })
+                .await;
+            }
+        }
+        if !obsolete.is_empty() {
+            self.write_rows(&|_, _| {
+                Ok(obsolete.iter().map(|id| (compression_key(*id), None)).collect())
+            })
+            .await;
+        }
+    }
+
     pub(super) async fn sweep_tables(&self) {
         let seen = self.cluster.catalog.current();
         for table in seen.tables.values() {
             let id = table.storage_id();
             let Some(key) = seen.keys.get(&id) else { continue };
             let Some(from) = key.sweep_from.as_ref() else { continue };
-            let next = self.sweep_turn(table, from.clone()).await;
+            let next = self.sweep_turn(table, from.clone(), Sweep::Encrypt).await;
             if next.as_ref() == Some(from) {
                 continue;
             }
@@ -55,9 +104,9 @@ impl Encryption {
         }
     }
 
-    /// Encrypts the table's items from `from` on, for one turn. Returns the position that it has reached, or `None` at the end of
+    /// Rewrites the table's items from `from` on, for one turn. Returns the position that it has reached, or `None` at the end of
     /// the table.
-    async fn sweep_turn(&self, table: &Table, mut from: Bytes) -> Option<Bytes> {
+    async fn sweep_turn(&self, table: &Table, mut from: Bytes, sweep: Sweep) -> Option<Bytes> {
         let until = Instant::now() + TURN;
         let is_ready = |newest: &Arc<Table>| {
             newest.storage_id() == table.storage_id()
@@ -76,13 +125,19 @@ impl Encryption {
                 deadline_millis: 0,
             };
             let started = Instant::now();
-            match self.cluster.route(&message, started + REQUEST_TIMEOUT).await {
+            let swept = match sweep {
+                Sweep::Encrypt => self.cluster.route(&message, started + REQUEST_TIMEOUT).await,
+                Sweep::Compress => {
+                    self.cluster.route(&Compress(message), started + REQUEST_TIMEOUT).await
+                }
+            };
+            match swept {
                 Ok(next) => from = next?,
                 Err(problem) => {
                     tracing::debug!(
                         ?problem,
                         table = table.row.name,
-                        "cannot encrypt items; will retry"
+                        "cannot rewrite items; will retry"
                     );
                     break;
                 }
@@ -92,10 +147,14 @@ impl Encryption {
         Some(from)
     }
 
-    /// Encrypts the next items of a partition, as its leader. Returns the next position, or `None` at the end of the table. The
+    /// Rewrites the next items of a partition, as its leader. Returns the next position, or `None` at the end of the table. The
     /// request is idempotent.
     #[boxed]
-    pub async fn sweep_as_leader(&self, message: &SweepMessage) -> Result<Option<Bytes>, Refusal> {
+    pub async fn sweep_as_leader(
+        &self,
+        message: &SweepMessage,
+        sweep: Sweep,
+    ) -> Result<Option<Bytes>, Refusal> {
         let (cluster, deadline) = (&self.cluster, deadline_in(message.deadline_millis));
         let (table, partition) =
             cluster.resolve_route(&message.table, message.route, deadline).await?;
@@ -105,22 +164,50 @@ impl Encryption {
         cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         // Otherwise repeated steps would fill the outbox of an index that is stuck.
         self.await_delivery(&local, &partition, deadline).await?;
-        let (keys, next) = self.next_keys(&table, &partition, &message.from)?;
+        let (keys, next) = self.next_keys(&table, &partition, &message.from, sweep)?;
+        if keys.is_empty() && sweep == Sweep::Compress {
+            return Ok(next);
+        }
         // A hand-over waits only for those who hold a latch, so a step without items takes one too.
         let latched: Vec<&[u8]> = keys.iter().chain([&message.from]).map(Bytes::as_ref).collect();
         let latches = local.latch_all(latched.into_iter(), deadline).await?;
         let led = leader.admit(&partition)?.with_readers(&cluster.catalog, &table)?;
-        if !led.key.encrypts() {
+        let is_ready = match sweep {
+            Sweep::Encrypt => led.key.encrypts(),
+            Sweep::Compress => led.key.compresses(),
+        };
+        if !is_ready {
+            if sweep == Sweep::Compress
+                && led.key.encrypts()
+                && !cluster.catalog.key_source().allows_compression()
+            {
+                tracing::warn!(
+                    table = table.row.name,
+                    "cannot compress items; give --compress-before-encryption to all nodes or to none"
+                );
+            }
             return Err(Refusal::NotExecuted);
         }
         let mut changes = Changes::default();
         for key in &keys {
-            changes.extend(self.rewritten(&led, key)?);
+            let rewritten = self.rewritten(&led, key)?;
+            let length = |value: Option<Bytes>| value.map(|value| value.len());
+            if sweep == Sweep::Encrypt
+                || length(rewritten.value_of(key))
+                    < length(cluster.engine.get(Keyspace::Items, key)?)
+            {
+                changes.extend(rewritten);
+            }
+        }
+        if changes.is_empty() && sweep == Sweep::Compress {
+            return Ok(next);
         }
         leader
             .log(Entry::new(&partition, changes), Unconfirmed::new(()), latches, deadline)
             .await?;
-        self.metrics.swept.inc_by(keys.len() as u64);
+        if sweep == Sweep::Encrypt {
+            self.metrics.swept.inc_by(keys.len() as u64);
+        }
         self.await_delivery(&local, &partition, deadline).await?;
         Ok(next)
     }
@@ -131,6 +218,7 @@ impl Encryption {
         table: &Table,
         partition: &PartitionRow,
         from: &[u8],
+        sweep: Sweep,
     ) -> Result<(Vec<Bytes>, Option<Bytes>), Refusal> {
         let first = table.storage_id().in_epoch(partition.epoch.0).key(from);
         let range = (Bound::Included(first), partition.stored_range(table.storage_id()).1);
@@ -143,8 +231,10 @@ impl Encryption {
             {
                 return Ok((keys, Some(key.slice_ref(position_of_key(&key)))));
             }
-            size_bytes += value.len();
-            keys.push(key);
+            size_bytes += ItemHeader::opened_len(&value);
+            if sweep == Sweep::Encrypt || may_shrink(&value) {
+                keys.push(key);
+            }
         }
         Ok((keys, partition.end()))
     }

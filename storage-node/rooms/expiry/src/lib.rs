@@ -137,7 +137,7 @@ impl Expiry {
         let items = self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
         for (read, entry) in (1..).zip(items) {
             let (key, value) = entry?;
-            bytes += value.len();
+            bytes += stator_table::ItemHeader::opened_len(&value);
             let value = table_key.open_item(&key, value)?.attribute(attribute)?;
             if value.is_some_and(|value| is_expired(&value, now)) {
                 step.expired.push(key.clone());

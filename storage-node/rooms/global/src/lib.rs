@@ -31,6 +31,7 @@
 //!
 //! - [`protocol`]: what Regions ask each other. [`source`] answers, with the [`state`] of its replica.
 //! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have, and [`tend`] saves the progress.
+//! - [`carry`]: other nodes fetch and write the pages of a busy link.
 //! - [`log`], [`scan`], [`apply`]: what the leaders of partitions do for them.
 //! - [`incarnation`], [`adopt`], [`proof`], [`settings`], [`upkeep`]: pure decisions on members, deletions, shared settings and tombstones.
 //! - [`plan`], [`replica_updates`], [`scaling`], [`preview`]: the requests of clients and administrators.
@@ -42,6 +43,7 @@
 
 mod adopt;
 mod apply;
+mod carry;
 mod compare;
 mod incarnation;
 mod leave;
@@ -139,6 +141,7 @@ pub struct GlobalTables {
     rotation_problem: Mutex<Option<String>>,
     /// Wakes the supervisor, which sleeps while no table is global.
     changed: Notify,
+    kept_pages: Mutex<carry::KeptPages>,
     metrics: GlobalMetrics,
 }
 
@@ -177,6 +180,7 @@ impl GlobalTables {
             departures: Mutex::default(),
             rotation_problem: Mutex::default(),
             changed: Notify::new(),
+            kept_pages: Mutex::default(),
             metrics,
         })
     }

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adopt::{Verdict, admit, judge, must_rejoin, note_missing, note_state, still_copying};
 use super::apply::Origin;
+use super::carry::{Carried, Flow};
 use super::line::Line;
 use super::plan::Order;
 use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request};
@@ -55,6 +56,7 @@ pub(super) struct Link {
     /// When the link last asked for a receipt.
     asked_for_receipt: Mutex<Instant>,
     line: Mutex<Line>,
+    flow: Mutex<Flow>,
     /// Wakes [`Self::tend`] after progress that should be saved at once.
     pub(super) advanced: Notify,
 }
@@ -86,6 +88,7 @@ impl Link {
             receipt: Mutex::default(),
             asked_for_receipt: Mutex::new(Instant::now()),
             line: Mutex::default(),
+            flow: Mutex::default(),
             advanced: Notify::new(),
         }
     }
@@ -264,7 +267,8 @@ impl Link {
         let (cursors, mut asked) = (self.progress.lock().cursors.clone(), Instant::now());
         let mut answer = self.fetch(other, cursors, false).await?;
         loop {
-            let Answer { clock_millis, waited_millis, reply, items, .. } = answer;
+            self.flow.lock().note(answer.size_bytes());
+            let Answer { clock_millis, waited_millis, reply, items, carried, .. } = answer;
             let read_after = asked + Duration::from_millis(waited_millis).min(asked.elapsed());
             let (cursors, is_complete) = match reply {
                 Reply::Changes { cursors, is_complete } => (cursors, is_complete),
@@ -279,7 +283,7 @@ impl Link {
                 }
                 reply => return Err(self.refused(reply)),
             };
-            let has_backlog = !is_complete && !items.is_empty();
+            let has_backlog = !is_complete && (!items.is_empty() || carried.is_some());
             let next = async {
                 if !has_backlog {
                     sleep_until(asked + FETCH_EVERY).await;
@@ -288,7 +292,10 @@ impl Link {
                 self.fetch(other, cursors.clone(), is_complete).await
             };
             let applied = async {
-                self.receive(items, Origin::Log).await?;
+                match carried {
+                    Some(page) => self.receive_carried(page, other).await?,
+                    None => self.receive(items, Origin::Log).await?,
+                }
                 self.progress.lock().cursors.clone_from(&cursors);
                 let now_millis = self.room.cluster.now_millis();
                 let caught_up = is_complete.then_some(clock_millis.min(now_millis));
@@ -339,15 +346,50 @@ impl Link {
         items: Vec<VersionedItem>,
         origin: Origin,
     ) -> Result<(), Problem> {
+        self.receive_by(items.len(), async {
+            Ok(self.room.apply(&self.table, items, origin).await?)
+        })
+        .await
+    }
+
+    /// As [`Self::receive`], for a page on a carrier. If that fails, the next session fetches the page again.
+    async fn receive_carried(&self, page: Carried, other: &ReplicaState) -> Result<(), Interrupt> {
+        let applying = async {
+            if self.room.apply_on(page, &self.table).await {
+                return Ok(());
+            }
+            *self.flow.lock() = Flow::Resting(Instant::now());
+            Err(Interrupt::State(Box::new(other.clone())))
+        };
+        self.receive_by(page.items, applying).await
+    }
+
+    async fn receive_by<E: From<Problem>>(
+        &self,
+        count: usize,
+        applying: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
         self.note(LinkHealth::received);
-        let count = items.len();
         if count > 0 {
             self.edit(|global| global.link_mut(&self.region).relayed_to.clear()).await?;
         }
-        self.room.apply(&self.table, items, origin).await?;
+        applying.await?;
         self.room.metrics.received(&self.region, count);
         self.note(LinkHealth::applied);
-        self.edit(|global| global.link_mut(&self.region).problem = None).await
+        Ok(self.edit(|global| global.link_mut(&self.region).problem = None).await?)
+    }
+
+    /// Sends `request` to the source: from a carrier, from the relay, or from this node.
+    async fn call(&self, request: &Request, within: Duration) -> Result<Answer, Problem> {
+        let is_busy = matches!(request.ask, Ask::Changes { .. }) && *self.flow.lock() == Flow::Busy;
+        if let Some(carrier) = is_busy.then(|| self.room.draw_carrier()).flatten() {
+            match self.room.fetch_on(carrier, &self.region, request, within).await {
+                Some(answer) => return Ok(answer),
+                None => *self.flow.lock() = Flow::Resting(Instant::now()),
+            }
+        }
+        let relay = self.room.relay_of(&self.table, &self.region);
+        self.room.call_through(relay, &self.region, request, within).await
     }
 
     /// Sends `ask` to the source, and returns its answer. `state_digest` names the source's state that this link has accepted.
@@ -357,14 +399,9 @@ impl Link {
         let request =
             Request { table: self.table.row.name.clone(), incarnation, state_digest, ask };
         let (within, sent) = (self.line.lock().timeout(has_items), Instant::now());
-        let relay = self.room.relay_of(&self.table, &self.region);
-        let answer = self.room.call_through(relay, &self.region, &request, within).await;
+        let answer = self.call(&request, within).await;
         if has_items {
-            let size = |item: &VersionedItem| {
-                item.attributes.as_ref().map_or(0, |bytes| bytes.len()) + item.position.len()
-            };
-            let bytes = answer.as_ref().ok().map(|answer| answer.items.iter().map(size).sum());
-            self.line.lock().note(bytes, sent.elapsed());
+            self.line.lock().note(answer.as_ref().ok().map(Answer::size_bytes), sent.elapsed());
         }
         let mut answer = answer?;
         self.note(LinkHealth::answered);

@@ -140,7 +140,9 @@ impl GlobalTables {
         size_bytes_max: usize,
     ) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
         let newest = table.row.partitions.iter().map(|row| row.partition_id).max();
-        if cursors.iter().any(|cursor| Some(cursor.partition_id) > newest) {
+        let coming = table.row.extras.layout.reshapes.iter().flat_map(|row| &row.successors);
+        let is_future = |id| Some(id) > newest || coming.clone().any(|row| row.partition_id == id);
+        if cursors.iter().any(|cursor| is_future(cursor.partition_id)) {
             return self.note_fork(table).await;
         }
         // The first cursors of a group may use up its share of the answer, so each request starts at a random one.

@@ -122,6 +122,9 @@ pub struct Answer {
     /// The items and deletions of [`Reply::Changes`] or [`Reply::Items`]. They travel in postcard, after the JSON.
     #[serde(skip)]
     pub items: Vec<VersionedItem>,
+    /// Set instead of `items` if another node of this cluster has fetched the answer, and keeps them.
+    #[serde(skip)]
+    pub(super) carried: Option<super::carry::Carried>,
 }
 
 /// The outcome of a [`Request`].
@@ -264,6 +267,14 @@ impl ReplicaState {
 }
 
 impl Answer {
+    /// Returns the size of the items, wherever they are.
+    pub(super) fn size_bytes(&self) -> usize {
+        let size = |item: &VersionedItem| {
+            item.attributes.as_ref().map_or(0, Bytes::len) + item.position.len()
+        };
+        self.carried.map_or_else(|| self.items.iter().map(size).sum(), |page| page.size_bytes)
+    }
+
     /// Returns the bytes that the transport carries: the head as JSON, then the items, both in postcard.
     pub(super) fn encode(&self) -> Bytes {
         let size_bytes: usize = self.items.iter().map(VersionedItem::size_bytes).sum();

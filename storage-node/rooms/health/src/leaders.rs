@@ -60,7 +60,9 @@ impl Health {
                 let elsewhere = leader.filter(|leader| {
                     *leader != self.cluster.node_id() && preferred == Some(&self.cluster.node_id())
                 });
-                let may_lead = !self.is_draining()
+                // A replica that installs a snapshot has the whole log, but would serve nothing until it is done.
+                let may_lead = local.replica.is_readable()
+                    && !self.is_draining()
                     && self.cluster.clocks.may_lead()
                     && self.trouble().is_none();
                 let Some(leader) = elsewhere.filter(|_| may_lead) else {

@@ -221,7 +221,7 @@ impl Step<'_> {
         let mut size = 0;
         for entry in entries {
             let (key, value) = entry?;
-            size += value.len();
+            size += stator_table::ItemHeader::opened_len(&value);
             keys.push(key);
             if keys.len() >= STEP_ITEMS_MAX
                 || size >= self.indexes.cluster.batch_bytes(STEP_SIZE_BYTES_MAX)

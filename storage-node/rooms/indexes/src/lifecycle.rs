@@ -60,7 +60,7 @@ impl Indexes {
         for table in state.tables.values() {
             // A reshape ends or is given up before partitions are deleted.
             let awaits_reshape =
-                table.row.extras.layout.reshape.is_some() && table.row.is_losing_partitions();
+                !table.row.extras.layout.reshapes.is_empty() && table.row.is_losing_partitions();
             let settled = table.row.readers_settled
                 && !awaits_reshape
                 && table.row.status != TableStatusRow::Deleting;

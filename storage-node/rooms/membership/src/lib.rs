@@ -13,7 +13,7 @@ pub mod leave_plan;
 mod leaving;
 mod members;
 pub mod node_plan;
-mod placement;
+pub mod placement;
 pub mod replace_plan;
 pub mod replacement;
 

@@ -1,11 +1,11 @@
 //! Deciding which nodes vote in which group, as the leader of the meta group.
 //!
-//! `placement/plan.rs` has the rules. The catalog changes the voters of one group at a
-//! time, and that group's leader applies the change ([`super::members`]). The next change waits
-//! until every group matches the catalog. A leaving node loses all its replicas this way, and then
+//! `placement/plan.rs` has the rules. The catalog changes the voters of several groups, and each
+//! group's leader applies its change ([`super::members`]). A group's next change waits
+//! until it matches the catalog. A leaving node loses all its replicas this way, and then
 //! its row. A node that stays unreachable also loses its replicas, but remains a member.
 
-pub(super) mod plan;
+pub mod plan;
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use stator_formats::FormatLevel;
 use stator_replication::NodeId;
 use tokio::time::Instant;
 
-use self::plan::{Assignment, Observed, ObservedNode, has_left, next_assignment};
+use self::plan::{Assignment, Observed, ObservedNode, assignments, has_left, next_assignment};
 use super::Membership;
 use super::leave_plan::gone;
 
 impl Membership {
-    /// Reassigns one group's voters or completes a node's removal, if either is due. The caller
+    /// Reassigns the voters of groups or completes a node's removal, if either is due. The caller
     /// leads the meta group.
     pub(super) async fn tend_placement(&self) {
         let state = self.cluster.catalog.current();
@@ -47,7 +47,8 @@ impl Membership {
             return;
         }
         let seen = self.observe(&state).await;
-        let done = if let Some(next) = next_assignment(&state, &seen) {
+        let next = assignments(&state, &seen);
+        let done = if !next.is_empty() {
             self.assign(&state, next).await
         } else if let Some(leaver) = leavers.find(|node| has_left(&state, &seen, node.node_id)) {
             self.forget(&state, leaver.node_id, &leaver.name).await
@@ -77,7 +78,9 @@ impl Membership {
                 };
                 seen.nodes.insert(id, node);
             }
+            seen.leaders.extend(report.voters.keys().map(|group| (*group, id)));
             seen.voters.extend(report.voters);
+            seen.stalled.extend(report.stalled.iter().map(|group| (*group, id)));
         }
         // Read this after the reports, so that a node that has just answered does not count as
         // lost.
@@ -85,16 +88,18 @@ impl Membership {
         seen
     }
 
-    async fn assign(&self, before: &CatalogState, next: Assignment) -> Result<(), Refusal> {
-        let names: Vec<String> = next.voters.iter().map(|id| self.cluster.name_of(*id)).collect();
-        let (group, reason) = (next.group_id, next.reason);
-        if self.change_placement(before, next.change()).await? {
-            tracing::info!(
-                group = group.0,
-                voters = names.join(", "),
-                reason,
-                "changing the voters of a group"
-            );
+    async fn assign(&self, before: &CatalogState, next: Vec<Assignment>) -> Result<(), Refusal> {
+        if self.change_placement(before, Assignment::change(&next)).await? {
+            for Assignment { group_id, voters, reason } in next {
+                let names: Vec<String> =
+                    voters.iter().map(|id| self.cluster.name_of(*id)).collect();
+                tracing::info!(
+                    group = group_id.0,
+                    voters = names.join(", "),
+                    reason,
+                    "changing the voters of a group"
+                );
+            }
         }
         Ok(())
     }
@@ -119,7 +124,8 @@ impl Membership {
             // Compare by pointer to rule out ABA: the reports may predate a change that was
             // reverted.
             is_made = Arc::ptr_eq(&state.groups, &before.groups)
-                && Arc::ptr_eq(&state.nodes, &before.nodes);
+                && Arc::ptr_eq(&state.nodes, &before.nodes)
+                && state.forming == before.forming;
             Ok(if is_made { change } else { Change::default() })
         });
         made.await?;

@@ -1,6 +1,6 @@
 //! Which partitions should split, move or merge, and when the cluster needs another group. Pure.
 //!
-//! [`wishes`] asks these rules in turn, and gives each table one wish at most:
+//! [`wishes`] asks these rules in turn, and returns as many wishes as may run together (`balance/slots.rs`):
 //!
 //! 1. A partition that is too large or too hot is split in its group, which migrates nothing. So is the widest one of a table that
 //!    has too few for its `WarmThroughput`.
@@ -11,6 +11,9 @@
 //! The *weight* of a partition is the sum of its size and its heat, each in thousandths of its limit. A move always narrows the gap
 //! between two groups by a good part, so the last rule settles. A merged partition is far below the limits, so splits and merges do.
 
+mod slots;
+
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,19 +22,23 @@ use stator_catalog::message::reshape::Measure;
 use stator_catalog::rows::{PartitionRow, TableRow, WarmRow};
 use stator_catalog::{CatalogState, Table};
 use stator_core::options::PartitionLimits;
+use stator_formats::FormatLevel;
 use stator_model::limits::{PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX};
 use stator_replication::{GroupId, PartitionId};
 use stator_table::keys::StorageId;
 use stator_tables::plan::PARTITIONS_DEFAULT;
 use stator_throughput::traffic::heat_limit;
 
+use self::slots::Slots;
 use super::plan::{Shape, Wish};
 use crate::plan::may_merge;
 
-/// Of a table, and of each global index. They all stand in the table's row, which every reshape writes three times or more.
-const PARTITIONS_MAX: usize = 1_024;
+/// The most partitions of a table and its global indexes together. One log entry removes all their rows.
+const PARTITIONS_MAX: usize = 131_072;
+/// Below format level 4 all partitions stand in the table's row, so the table and each index have at most this many.
+const PARTITIONS_IN_ONE_ROW_MAX: usize = 1_024;
 /// `WarmThroughput` alone makes no more than this.
-const WARM_PARTITIONS_MAX: u64 = 256;
+const WARM_PARTITIONS_MAX: u64 = 4_096;
 /// The least weight of a partition that was made for `WarmThroughput`, so that it is spread before its traffic comes.
 const WARM_WEIGHT: u64 = 250;
 /// Groups that differ by less are even. A group that weighs less has room.
@@ -43,18 +50,23 @@ const MERGED_WEIGHT_MAX: u64 = 200;
 /// Windows after the last split of a table before its partitions merge. That is a day by default, so a daily peak finds them.
 const MERGE_AFTER_WINDOWS: u32 = 288;
 
+type Weights = BTreeMap<GroupId, u64>;
+
 /// What the leader of the meta group knows beside the catalog.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Seen<'a> {
-    pub(crate) limits: PartitionLimits,
+pub struct Seen<'a> {
+    /// When a partition splits.
+    pub limits: PartitionLimits,
     /// By partition.
-    pub(crate) measures: &'a BTreeMap<PartitionId, Measure>,
+    pub measures: &'a BTreeMap<PartitionId, Measure>,
     /// The groups that may get partitions, that answer, and whose disks have space.
-    pub(crate) open_groups: &'a BTreeSet<GroupId>,
-    /// Partitions whose last reshape has failed not long ago.
-    pub(crate) shunned: &'a BTreeSet<PartitionId>,
-    pub(crate) now_millis: u64,
-    pub(crate) stream_horizon_millis: u64,
+    pub open_groups: &'a BTreeSet<GroupId>,
+    /// Partitions whose last reshape has failed not long ago, and those that a backup is copying.
+    pub shunned: &'a BTreeSet<PartitionId>,
+    /// Milliseconds since 1970.
+    pub now_millis: u64,
+    /// Streams that were disabled before this time cannot be read any more.
+    pub stream_horizon_millis: u64,
 }
 
 /// The partitions of a table or of one of its global indexes.
@@ -67,51 +79,61 @@ struct Part<'a> {
     warm: usize,
 }
 
-/// What to begin. Only tables for which `is_free` holds are considered. One partition of the cluster migrates at a time.
-pub(crate) fn wishes<'a>(
-    state: &'a CatalogState,
-    seen: Seen<'_>,
-    is_free: impl Fn(&Table) -> bool,
-) -> Vec<(&'a Arc<Table>, Wish)> {
-    let free = state.tables.values().filter(|table| {
-        table.row.extras.layout.reshape.is_none() && table.row.is_at_rest() && is_free(table)
-    });
-    // On one node all groups share the processors and the disk.
-    let has_company = state.nodes.len() > 1;
-    let (mut wishes, mut others) = (Vec::new(), Vec::new());
-    for table in free {
-        match parts(table).find_map(|part| seen.split(part, has_company)) {
-            Some(wish) => wishes.push((table, wish)),
-            None => others.extend(parts(table)),
+/// Returns the reshapes to begin now, each with its table.
+pub fn wishes<'a>(state: &'a CatalogState, seen: Seen<'_>) -> Vec<(&'a Arc<Table>, Wish)> {
+    let free =
+        state.tables.values().filter(|table| table.row.is_at_rest() && !state.is_pinned(table));
+    let (parts, mut slots) = (Vec::from_iter(free.flat_map(parts)), Slots::of(state));
+    for part in &parts {
+        seen.split(state, *part, &mut slots);
+    }
+    let weights = seen.group_weights(state);
+    seen.evacuate(state, &parts, &weights, &mut slots);
+    for part in &parts {
+        if let Some((row, shape, reason)) =
+            slots.is_idle(part.table).then(|| seen.merge(state, *part)).flatten()
+            && slots.take(*part, row, shape, reason)
+        {
+            slots.close(part.table);
         }
     }
-    let mut running =
-        state.tables.values().filter_map(|table| table.row.extras.layout.reshape.as_ref());
-    if running.all(|reshape| reshape.target().is_none()) {
-        let merge = || others.iter().find_map(|part| Some((part.table, seen.merge(*part)?)));
-        let relief = || seen.relief(state, &others).filter(|_| has_company);
-        wishes.extend(seen.evacuation(state, &others).or_else(merge).or_else(relief));
+    // On one node all groups share the processors and the disk.
+    if state.nodes.len() > 1 {
+        seen.relieve(&parts, &weights, &mut slots);
     }
-    wishes
+    slots.wishes
 }
 
 /// Whether every group has its share of work, and there are nodes for more groups.
-pub(crate) fn needs_group(state: &CatalogState, seen: Seen<'_>) -> bool {
+pub fn needs_group(state: &CatalogState, seen: Seen<'_>) -> bool {
     let weights = seen.group_weights(state);
     let nodes = state.nodes.values().filter(|node| !node.extras.is_leaving).count();
+    // A cluster with much data does not wait until its last new group has got some. One heavy partition is work for one group only.
+    let has_plenty = || {
+        let all = state.tables.values().flat_map(parts);
+        let shares = all.flat_map(|part| {
+            part.partitions.iter().map(move |row| seen.weight(part, row).min(GAP_MIN))
+        });
+        shares.sum::<u64>() >= (weights.len() as u64 + 1) * GAP_MIN
+    };
     state.forming.is_none()
         && nodes >= 3
         && weights.len() < nodes * GROUPS_PER_NODE
         // With the meta group, and with those that are ending.
         && state.groups.len() <= GROUPS_MAX
-        && weights.values().all(|weight| *weight >= GAP_MIN)
+        && (weights.values().all(|weight| *weight >= GAP_MIN) || (state.formats.level >= FormatLevel::PARTITION_ROWS && has_plenty()))
 }
 
 impl Seen<'_> {
-    fn split(&self, part: Part<'_>, by_heat: bool) -> Option<Wish> {
-        if part.partitions.len() >= PARTITIONS_MAX {
-            return None;
+    fn split<'a>(&self, state: &CatalogState, part: Part<'a>, slots: &mut Slots<'a>) {
+        let is_full = match state.formats.level >= FormatLevel::PARTITION_ROWS {
+            true => part.table.row.partition_count() >= PARTITIONS_MAX,
+            false => part.partitions.len() >= PARTITIONS_IN_ONE_ROW_MAX,
+        };
+        if is_full {
+            return;
         }
+        let by_heat = state.nodes.len() > 1;
         let usable = || part.partitions.iter().filter(|row| self.is_usable(row));
         let too_much = usable().filter_map(|row| {
             let measure = self.measures.get(&row.partition_id)?;
@@ -122,23 +144,45 @@ impl Seen<'_> {
             let (cut, reason) = hot.or_else(|| Some((large?, "it is large")))?;
             row.split_at(&cut).map(|_| (self.weight(part, row), row, cut, reason))
         });
-        if let Some((_, row, cut, reason)) = too_much.max_by_key(|(weight, ..)| *weight) {
-            return Some(part.wish(row, Shape::Split(cut), reason));
+        let mut too_much = Vec::from_iter(too_much);
+        too_much.sort_by_key(|(weight, ..)| *weight);
+        for (_, row, cut, reason) in too_much.into_iter().rev() {
+            slots.take(part, row, Shape::Split(cut), reason);
         }
-        let widest = usable().max_by_key(|row| row.last_hash - row.first_hash)?;
-        let cut = widest.middle().filter(|_| part.partitions.len() < part.warm)?;
-        Some(part.wish(widest, Shape::Split(cut), "WarmThroughput asks for more partitions"))
+        let running = part.table.row.extras.layout.reshapes.iter();
+        let splitting = running
+            .filter(|row| row.storage_id == part.storage_id && row.successors.len() > 1)
+            .count();
+        let mut lacking = part.warm.saturating_sub(part.partitions.len() + splitting);
+        let width = |row: &PartitionRow| row.last_hash - row.first_hash;
+        let Some(widest) = (lacking > 0).then(|| usable().map(width).max()).flatten() else {
+            return;
+        };
+        for row in usable().rev().filter(|row| width(row) == widest) {
+            let Some(cut) = row.middle().filter(|_| lacking > 0) else { break };
+            lacking -= usize::from(slots.take(
+                part,
+                row,
+                Shape::Split(cut),
+                "WarmThroughput asks for more partitions",
+            ));
+        }
     }
 
     /// Returns the merge of two small and quiet neighbours, or the move that brings them into one group.
     /// Partitions of a global index do not merge: each has taken the changes of the table up to another place.
-    fn merge(&self, part: Part<'_>) -> Option<Wish> {
+    fn merge<'a>(
+        &self,
+        state: &CatalogState,
+        part: Part<'a>,
+    ) -> Option<(&'a PartitionRow, Shape, &'static str)> {
         let table = &part.table.row;
         let rested = self.now_millis.saturating_sub(table.extras.layout.split_millis);
         if part.storage_id != table.storage_id
             || part.partitions.len() <= part.warm.max(PARTITIONS_DEFAULT as usize)
             || u128::from(rested) < (self.limits.window * MERGE_AFTER_WINDOWS).as_millis()
-            || !may_merge(table, self.stream_horizon_millis)
+            || !may_merge(table, state.formats.level, self.stream_horizon_millis)
+            || state.is_being_copied(part.table)
         {
             return None;
         }
@@ -157,57 +201,91 @@ impl Seen<'_> {
         });
         let ((are_apart, _), low, high) = light.min_by_key(|(order, ..)| *order)?;
         Some(match are_apart {
-            true => part.wish(high, Shape::Move(low.group_id), "it will merge with its neighbour"),
-            false => part.wish(low, Shape::Merge, "it is small and quiet, and so is its neighbour"),
+            true => (high, Shape::Move(low.group_id), "it will merge with its neighbour"),
+            false => (low, Shape::Merge, "it is small and quiet, and so is its neighbour"),
         })
     }
 
-    /// A move out of a group that is ending. Of equally light groups, the one with the fewest partitions gets it.
-    fn evacuation<'a>(
+    /// Moves partitions out of the groups that are ending. Of equally light groups, the one with the fewest partitions gets the next.
+    fn evacuate<'a>(
         &self,
         state: &CatalogState,
         parts: &[Part<'a>],
-    ) -> Option<(&'a Arc<Table>, Wish)> {
-        let mut all =
-            parts.iter().flat_map(|part| part.partitions.iter().map(move |row| (part, row)));
-        let (part, row) = all.find(|(_, row)| {
-            state.ending.contains(&row.group_id) && !self.shunned.contains(&row.partition_id)
-        })?;
+        weights: &Weights,
+        slots: &mut Slots<'a>,
+    ) {
+        let mut leaving =
+            self.movable(parts).filter(|(_, row)| state.ending.contains(&row.group_id)).peekable();
+        if leaving.peek().is_none() {
+            return;
+        }
         let mut counts = BTreeMap::<GroupId, usize>::new();
         for (_, held) in state.tables.values().flat_map(|table| table.all_partitions()) {
             *counts.entry(held.group_id).or_default() += 1;
         }
-        let weights = self.group_weights(state);
-        let open = weights.iter().filter(|(group, _)| self.open_groups.contains(group));
-        let (lightest, _) = open.min_by_key(|(group, weight)| (**weight, counts.get(group)))?;
-        Some((part.table, part.wish(row, Shape::Move(*lightest), "its group is being drained")))
+        for (part, row) in leaving {
+            if slots.may_copy(row.group_id)
+                && let Some((lightest, _)) = self
+                    .targets(weights, slots)
+                    .min_by_key(|(group, weight)| (*weight, counts.get(group)))
+            {
+                slots.take(part, row, Shape::Move(lightest), "its group is being drained");
+            }
+        }
     }
 
-    /// The move that takes weight from the heaviest group that can give some.
-    fn relief<'a>(
+    /// Moves a partition from each heavy group to a light one, from the heaviest group on.
+    fn relieve<'a>(&self, parts: &[Part<'a>], weights: &Weights, slots: &mut Slots<'a>) {
+        let mut by_group = BTreeMap::<_, Vec<_>>::new();
+        for (part, row) in self.movable(parts) {
+            let Some(weight) = weights.get(&row.group_id) else { continue };
+            by_group.entry((Reverse(*weight), row.group_id)).or_default().push((part, row));
+        }
+        let mean = weights.values().sum::<u64>() / weights.len().max(1) as u64;
+        for ((Reverse(heavy), _), candidates) in by_group {
+            let Some((lightest, least)) =
+                self.targets(weights, slots).min_by_key(|(_, weight)| *weight)
+            else {
+                return;
+            };
+            let gap = heavy.saturating_sub(least);
+            // A better pair may be busy. A move that does not cross the mean would then have to be followed by another.
+            if gap < GAP_MIN || (slots.is_copying() && !(least..=heavy).contains(&mean)) {
+                return;
+            }
+            let free = candidates.into_iter().filter(|(part, row)| slots.is_free(part.table, row));
+            let helpful = free
+                .map(|(part, row)| (self.weight(part, row), part, row))
+                .filter(|(weight, ..)| *weight >= MOVED_WEIGHT_MIN && weight * 3 <= gap * 2);
+            if let Some((_, part, row)) =
+                helpful.min_by_key(|(weight, ..)| weight.abs_diff(gap / 2))
+            {
+                slots.take(part, row, Shape::Move(lightest), "another group is less utilized");
+            }
+        }
+    }
+
+    fn movable<'a>(
         &self,
-        state: &CatalogState,
         parts: &[Part<'a>],
-    ) -> Option<(&'a Arc<Table>, Wish)> {
-        let weights = self.group_weights(state);
-        let open = weights.iter().filter(|(group, _)| self.open_groups.contains(group));
-        let (lightest, least) = open.min_by_key(|(_, weight)| **weight)?;
-        let all = parts.iter().flat_map(|part| part.partitions.iter().map(move |row| (part, row)));
-        let helpful = all.filter(|(_, row)| !self.shunned.contains(&row.partition_id));
-        let helpful = helpful.filter_map(|(part, row)| {
-            let gap = weights.get(&row.group_id)?.saturating_sub(*least);
-            let weight = self.weight(*part, row);
-            let helps = gap >= GAP_MIN && weight >= MOVED_WEIGHT_MIN && weight * 3 <= gap * 2;
-            helps.then_some(((std::cmp::Reverse(gap), weight.abs_diff(gap / 2)), part, row))
-        });
-        let (_, part, row) = helpful.min_by_key(|(order, ..)| *order)?;
-        Some((part.table, part.wish(row, Shape::Move(*lightest), "another group is less utilized")))
+    ) -> impl Iterator<Item = (Part<'a>, &'a PartitionRow)> {
+        let all = parts.iter().flat_map(|part| part.partitions.iter().map(move |row| (*part, row)));
+        all.filter(|(_, row)| !self.shunned.contains(&row.partition_id))
+    }
+
+    /// Returns the groups that can get a partition now, with their weights.
+    fn targets(
+        &self,
+        weights: &Weights,
+        slots: &Slots<'_>,
+    ) -> impl Iterator<Item = (GroupId, u64)> {
+        let all = weights.iter().map(|(group, weight)| (*group, *weight));
+        all.filter(|(group, _)| self.open_groups.contains(group) && slots.may_copy(*group))
     }
 
     /// Returns the weight of each group that is not ending.
-    fn group_weights(&self, state: &CatalogState) -> BTreeMap<GroupId, u64> {
-        let mut weights: BTreeMap<GroupId, u64> =
-            state.staying_groups().map(|group| (group, 0)).collect();
+    fn group_weights(&self, state: &CatalogState) -> Weights {
+        let mut weights: Weights = state.staying_groups().map(|group| (group, 0)).collect();
         for part in state.tables.values().flat_map(parts) {
             for row in part.partitions {
                 weights.entry(row.group_id).and_modify(|sum| *sum += self.weight(part, row));
@@ -231,12 +309,6 @@ impl Seen<'_> {
 
     fn is_usable(&self, row: &PartitionRow) -> bool {
         self.open_groups.contains(&row.group_id) && !self.shunned.contains(&row.partition_id)
-    }
-}
-
-impl Part<'_> {
-    fn wish(&self, row: &PartitionRow, shape: Shape, reason: &'static str) -> Wish {
-        Wish { storage_id: self.storage_id, partition_id: row.partition_id, shape, reason }
     }
 }
 

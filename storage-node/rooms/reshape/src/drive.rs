@@ -8,6 +8,7 @@ use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeName};
 use stator_catalog::rows::{StepRow, TableRow};
 use stator_catalog::{CatalogState, Table};
 use stator_core::routing::REQUEST_TIMEOUT;
+use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::plan::{finished, given_up, handing_over, withdrawing, withdrawn};
@@ -89,7 +90,11 @@ impl Reshaper {
             _ => return Ok(Stepped::Waits(PAUSE)),
         }
         let is_free = |state: &CatalogState, table: &Table| {
-            table.row.is_at_rest() && !state.is_being_copied(table)
+            let (sources, copied) = (&reshape.row.sources, self.lineage.partitions_being_copied());
+            table.row.is_at_rest()
+                && !state.is_pinned(table)
+                && (sources.len() == 1 || !state.is_being_copied(table))
+                && !sources.iter().any(|source| copied.contains(&source.partition_id))
         };
         if !is_free(&self.cluster.catalog.current(), table) {
             *patient_until = Instant::now() + PATIENCE;
@@ -97,6 +102,17 @@ impl Reshaper {
         }
         // A restore waits for the group of each successor, so that group must be archiving already.
         if !self.lineage.store_knows_groups(&self.cluster.catalog.current(), table) {
+            // Any move of the table may be the cause. The youngest is given up first, because it has copied the least.
+            if table
+                .row
+                .extras
+                .layout
+                .reshapes
+                .iter()
+                .any(|row| row.id() > id && row.target().is_some())
+            {
+                *patient_until = Instant::now() + PATIENCE;
+            }
             return Ok(Stepped::Waits(PAUSE));
         }
         self.lineage.note_successors(table, &reshape.row).await?;
@@ -112,7 +128,8 @@ impl Reshaper {
 
     /// Whether the reshape is still allowed. A stream or an archive may have begun since a merge did.
     fn may_go_on(&self, reshape: &Reshape, table: &TableRow) -> bool {
-        reshape.row.sources.len() == 1 || may_merge(table, self.streams.stream_horizon_millis())
+        reshape.row.sources.len() == 1
+            || may_merge(table, self.cluster.format_level(), self.streams.stream_horizon_millis())
     }
 
     /// Asks the sources to end. Finishes the reshape if they have, and withdraws the permission otherwise.
@@ -131,14 +148,21 @@ impl Reshaper {
 
     /// Asks whether the sources ended before the withdrawal. Finishes the reshape if so, and prepares again otherwise.
     async fn withdraw(&self, reshape: &Reshape) -> Result<Stepped, Refusal> {
-        // Another leader of the meta group may withdraw a later hand-over, of which the answer knows nothing. It would have written
-        // the row, and then every node reads it anew.
-        let is_same = |newest: &Table| std::ptr::eq(newest, &*reshape.table);
+        // Another leader of the meta group may withdraw a later hand-over, of which the answer knows nothing. So the answer counts only
+        // within one term, and only if that term has found the permission withdrawn before the question.
+        let meta = self.cluster.local_group(GroupId::META)?.lead()?;
+        self.cluster.catalog.refresh()?;
+        if self
+            .reshape_named(&reshape.name())
+            .is_none_or(|newest| newest.row.step != StepRow::Withdrawing)
+        {
+            return Ok(Stepped::Further);
+        }
         match self.ask_sources(reshape, ReshapeAsk::Withdraw).await? {
             ReshapeAnswer::Ended(ended) => self.finish_reshape(reshape, ended).await,
             _ => {
                 let is_withdrawn = self.cluster.change_table(&reshape.table.row, |_, newest, _| {
-                    withdrawn(&newest.row, reshape.row.id()).filter(|_| is_same(newest))
+                    withdrawn(&newest.row, reshape.row.id()).filter(|_| meta.still_leads())
                 });
                 let is_withdrawn = is_withdrawn.await?;
                 Ok(if is_withdrawn { Stepped::Waits(PAUSE_AFTER_FENCE) } else { Stepped::Further })

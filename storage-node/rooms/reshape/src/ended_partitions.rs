@@ -13,8 +13,11 @@ impl Reshaper {
     pub(super) async fn tend_former_partitions(&self) {
         let state = self.cluster.catalog.current();
         for table in state.tables.values().filter(|table| table.is_active()) {
+            let mut failed = Vec::new();
             for former in &table.row.extras.layout.former {
-                if let Err(refusal) = self.tend_former(table, former).await {
+                if !failed.contains(&former.partition.group_id)
+                    && let Err(refusal) = self.tend_former(table, former).await
+                {
                     let (table, partition) = (&table.row.name, former.partition.partition_id);
                     tracing::debug!(
                         table,
@@ -22,8 +25,8 @@ impl Reshaper {
                         ?refusal,
                         "cannot clean up a former partition; will retry"
                     );
-                    // The table's other ended partitions would probably fail for the same reason.
-                    break;
+                    // The group's other ended partitions would probably fail for the same reason.
+                    failed.push(former.partition.group_id);
                 }
             }
         }

@@ -17,13 +17,15 @@
 //!
 //! Invariant: at most one partition takes writes of a key, and it has every earlier one.
 
-mod balance;
+pub mod balance;
 mod drive;
 mod ended_partitions;
 pub mod measure;
 pub mod metrics;
 pub mod plan;
+mod recount;
 mod report;
+mod resume;
 mod source;
 mod survey;
 mod target;
@@ -131,6 +133,12 @@ impl Reshaper {
                 ReshapeAsk::Open(name, ended) => {
                     self.open_target(&leader, name, Hlc(*ended), deadline).await
                 }
+                ReshapeAsk::Adopt(name, migration) => {
+                    self.adopt_target(&leader, name, *migration, deadline).await
+                }
+                ReshapeAsk::List(name, listing) => {
+                    self.list_target(&leader, name, listing, deadline).await
+                }
                 ReshapeAsk::AwaitsCoordinator(group) => {
                     // That fails if a lock cannot be read.
                     leader.oldest_lock()?;
@@ -157,8 +165,9 @@ impl Reshaper {
 
     /// Returns the reshape as this node's catalog has it, which may be old.
     fn reshape_named(&self, name: &ReshapeName) -> Option<Reshape> {
-        Reshape::of(self.cluster.catalog.table(&name.table)?)
-            .filter(|found| found.row.id() == name.id)
+        let table = self.cluster.catalog.table(&name.table)?;
+        let row = table.row.extras.layout.reshapes.iter().find(|row| row.id() == name.id)?.clone();
+        Some(Reshape { table, row })
     }
 
     /// Returns the reshape that `name` identifies.
@@ -188,11 +197,6 @@ impl Reshaper {
 }
 
 impl Reshape {
-    fn of(table: Arc<Table>) -> Option<Self> {
-        let row = table.row.extras.layout.reshape.clone()?;
-        Some(Self { table, row })
-    }
-
     fn name(&self) -> ReshapeName {
         ReshapeName { table: self.table.row.name.clone(), id: self.row.id() }
     }

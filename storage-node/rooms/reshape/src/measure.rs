@@ -9,7 +9,8 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::Measure;
 use stator_catalog::rows::{LayoutRow, PartitionRow};
 use stator_catalog::sizes::Size;
-use stator_engine::{Direction, Keyspace};
+use stator_engine::{Direction, EngineSnapshot, Keyspace};
+use stator_formats::FormatLevel;
 use stator_group::leader::Leader;
 use stator_kit::task::boxed;
 use stator_replication::PartitionId;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use super::Reshaper;
 
 /// Items and bytes that one step reads.
-const STEP_ITEMS: usize = 512;
+const STEP_ITEMS: usize = 2_048;
 const STEP_BYTES: usize = 1024 * 1024;
 /// A pause lasts this many times as long as the work before it, so that counting takes a tenth of a core.
 const PAUSE_PER_STEP: u32 = 9;
@@ -35,7 +36,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    async fn after(&mut self, took: Duration, items: usize) {
+    pub(super) async fn after(&mut self, took: Duration, items: usize) {
         self.worked += took;
         self.items += items;
         if self.items >= STEP_ITEMS {
@@ -46,7 +47,7 @@ impl Pace {
 
 /// Whether a partition of `owner` may be cut between the items of one partition key.
 /// The entries of a local index lie in the partitions of their items. So these are cut between partition keys only.
-fn may_cut_within_key(table: &Table, owner: StorageId) -> bool {
+pub(super) fn may_cut_within_key(table: &Table, owner: StorageId) -> bool {
     owner != table.storage_id() || table.local_indexes.is_empty()
 }
 
@@ -55,12 +56,14 @@ impl Reshaper {
         let group = leader.local.replica.id();
         let knows_heat = self.throughput.traffic.knows_heat(group, leader.term());
         let mut measures = Vec::new();
+        let rows = self.cluster.engine.snapshot();
         for table in self.cluster.catalog.current().tables.values() {
             for (owner, row) in table.all_partitions().filter(|(_, row)| row.group_id == group) {
                 let measure = self
                     .throughput
                     .traffic
                     .measure(row.partition_id, may_cut_within_key(table, owner));
+                let measure = self.with_tally(leader, measure, &*rows, owner, row.partition_id);
                 measures.extend(measure.map(|measure| {
                     let heat = measure.heat.filter(|_| knows_heat);
                     (row.partition_id, Measure { heat, ..measure })
@@ -94,8 +97,7 @@ impl Reshaper {
             // Read within the turn, so that it is not older than the catalog of the migration.
             turn.take_if(|migration| {
                 let state = self.cluster.catalog.current();
-                let rows = state.tables.values().map(|table| &table.row.extras.layout.reshape);
-                rows.flatten().all(|row| row.id() != migration.reshape)
+                state.reshapes().all(|(_, row)| row.id() != migration.reshape)
             });
         }
     }
@@ -106,9 +108,14 @@ impl Reshaper {
             let is_reshaped = table.row.extras.layout != LayoutRow::default();
             for (owner, row) in table.all_partitions() {
                 let local = self.cluster.groups.get(row.group_id);
-                if local.is_some_and(|local| local.replica.leads())
-                    && self.throughput.traffic.needs_count(row.partition_id, is_reshaped)
-                {
+                let Some(leader) = local.and_then(|local| local.lead().ok()) else { continue };
+                if self.cluster.format_level() >= FormatLevel::TALLIES {
+                    if let Err(refusal) =
+                        self.recount_if_due(&leader, table, owner, row, &mut pace).await
+                    {
+                        tracing::debug!(?refusal, "cannot count a partition; will retry");
+                    }
+                } else if self.throughput.traffic.needs_count(row.partition_id, is_reshaped) {
                     self.count_and_measure(table, owner, row, &mut pace).await?;
                 }
             }
@@ -126,20 +133,27 @@ impl Reshaper {
         pace: &mut Pace,
     ) -> Result<Size, Refusal> {
         self.throughput.traffic.begins_counting(partition.partition_id);
-        let limit = self.limits.size_bytes;
-        let (size, samples) = self.count_range(partition.stored_range(owner), pace).await?;
-        let cut = samples.cut(may_cut_within_key(table, owner)).filter(|_| size.bytes > limit);
-        self.throughput.traffic.counted(
+        let (size, samples) = self.count_range(None, partition.stored_range(owner), pace).await?;
+        self.note_count(
             partition.partition_id,
-            Counted { size_bytes: size.bytes, items: size.items, cut },
+            size,
+            samples.cut(may_cut_within_key(table, owner)),
         );
         Ok(size)
     }
 
-    /// Slowly counts the items in a range of this node's engine.
+    pub(super) fn note_count(&self, partition: PartitionId, size: Size, cut: Option<bytes::Bytes>) {
+        let cut = cut.filter(|_| size.bytes > self.limits.size_bytes);
+        self.throughput
+            .traffic
+            .counted(partition, Counted { size_bytes: size.bytes, items: size.items, cut });
+    }
+
+    /// Slowly counts the items in a range of `snapshot`. Without one, each step sees the newest items.
     #[boxed]
     pub async fn count_range(
         &self,
+        snapshot: Option<&dyn EngineSnapshot>,
         mut range: KeyRange,
         pace: &mut Pace,
     ) -> Result<(Size, Samples), Refusal> {
@@ -147,7 +161,18 @@ impl Reshaper {
         let mut samples = Samples::expecting(self.limits.size_bytes);
         loop {
             let (started, before) = (Instant::now(), size.items);
-            let Some(last) = self.count_step(&range, &mut size, &mut samples)? else {
+            let last = match snapshot {
+                // A snapshot keeps the files that compactions have replaced.
+                Some(_) if self.cluster.disks.own.status().is_short => Err(Refusal::NotExecuted),
+                Some(snapshot) => Self::count_step(snapshot, &range, &mut size, &mut samples),
+                None => Self::count_step(
+                    &*self.cluster.engine.snapshot(),
+                    &range,
+                    &mut size,
+                    &mut samples,
+                ),
+            };
+            let Some(last) = last? else {
                 // Finding the range costs as much as reading some items.
                 let items = usize::try_from(size.items - before).unwrap_or(STEP_ITEMS) + 8;
                 pace.after(started.elapsed(), items).await;
@@ -160,13 +185,13 @@ impl Reshaper {
 
     /// Counts the first items of `range`. Returns the last key if there may be more.
     fn count_step(
-        &self,
+        rows: &dyn EngineSnapshot,
         range: &KeyRange,
         size: &mut Size,
         samples: &mut Samples,
     ) -> Result<Option<Vec<u8>>, Refusal> {
         let (lower, upper) = borrowed(range);
-        let items = self.cluster.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
+        let items = rows.scan(Keyspace::Items, lower, upper, Direction::Forward);
         let mut bytes = 0;
         for (read, entry) in (1..).zip(items) {
             let (key, value) = entry?;

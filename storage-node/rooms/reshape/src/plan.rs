@@ -7,6 +7,7 @@ use stator_catalog::rows::{
     CountersRow, Cuts, FormerRow, FormerStateRow, HeritageRow, PartitionRow, ReshapeRow, StepRow,
     TableRow,
 };
+use stator_formats::FormatLevel;
 use stator_replication::{Epoch, GroupId, PartitionId};
 use stator_table::keys::{EPOCH_MAX, FIRST_EPOCH, StorageId};
 
@@ -34,16 +35,16 @@ pub enum Shape {
     Merge,
 }
 
-/// Whether the table's partitions may merge. They may not while a stream can be read or changes are archived.
-/// A shard has one parent, and a partition's files in the archive have only its own keys.
-pub fn may_merge(row: &TableRow, stream_horizon_millis: u64) -> bool {
+/// Whether the table's partitions may merge. They may not while a stream can be read, because a shard has one parent.
+/// Below format level 4 they may not while changes are archived, because earlier releases cannot restore across a merge.
+pub fn may_merge(row: &TableRow, level: FormatLevel, stream_horizon_millis: u64) -> bool {
     let has_stream = row.streams.iter().any(|stream| stream.is_readable(stream_horizon_millis));
-    !has_stream && row.extras.archive.is_none()
+    !has_stream && (row.extras.archive.is_none() || level >= FormatLevel::PARTITION_ROWS)
 }
 
 /// Returns the row with the reshape that `wish` asks for, at the step `Preparing`. The successors get ids from `counters`.
-pub(crate) fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<TableRow> {
-    if row.extras.layout.reshape.is_some() || !row.is_at_rest() {
+pub fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<TableRow> {
+    if !row.is_at_rest() {
         return None;
     }
     let mut row = row.clone();
@@ -77,32 +78,37 @@ pub(crate) fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> 
         step: StepRow::Preparing,
         heritage: HeritageRow::default(),
     };
-    row.extras.layout.reshape = Some(reshape.checked_plan()?);
+    if row.extras.layout.reshapes.iter().any(|other| conflict(&reshape, other)) {
+        return None;
+    }
+    row.extras.layout.reshapes.push(reshape.checked_plan()?);
     Some(row)
 }
 
+/// Whether two reshapes cannot run together. A partition ends once, and the leader of a group runs one migration.
+fn conflict(one: &ReshapeRow, other: &ReshapeRow) -> bool {
+    let both_migrate = one.target().is_some() && other.target().is_some();
+    one.sources.iter().any(|source| other.has_source(source.partition_id))
+        || (both_migrate && one.source_group() == other.source_group())
+}
+
 /// Returns the row that permits the hand-over.
-pub(crate) fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> {
-    let (mut row, mut reshape) = taken(row, id, &[StepRow::Preparing])?;
+pub fn handing_over(row: &TableRow, id: PartitionId) -> Option<TableRow> {
+    let (row, mut reshape) = taken(row, id, &[StepRow::Preparing])?;
     if reshape.storage_id == row.storage_id {
         reshape.heritage = HeritageRow::of(&row);
     }
-    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::HandingOver, ..reshape });
-    Some(row).filter(TableRow::is_at_rest)
+    Some(at_step((row, reshape), StepRow::HandingOver)).filter(TableRow::is_at_rest)
 }
 
 /// Returns the row that withdraws the permission to hand over.
 pub(crate) fn withdrawing(row: &TableRow, id: PartitionId) -> Option<TableRow> {
-    let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver])?;
-    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Withdrawing, ..reshape });
-    Some(row)
+    Some(at_step(taken(row, id, &[StepRow::HandingOver])?, StepRow::Withdrawing))
 }
 
 /// Returns the row back at `Preparing`, after a withdrawal has found that the sources still serve.
 pub(crate) fn withdrawn(row: &TableRow, id: PartitionId) -> Option<TableRow> {
-    let (mut row, reshape) = taken(row, id, &[StepRow::Withdrawing])?;
-    row.extras.layout.reshape = Some(ReshapeRow { step: StepRow::Preparing, ..reshape });
-    Some(row)
+    Some(at_step(taken(row, id, &[StepRow::Withdrawing])?, StepRow::Preparing))
 }
 
 /// Returns the row without its reshape. A migration target becomes a former partition, so that its data is removed.
@@ -120,7 +126,7 @@ pub(crate) fn given_up(row: &TableRow, id: PartitionId) -> Option<TableRow> {
 }
 
 /// Returns the row with the successors, which serve, in place of the sources, which have ended at the timestamp `ended`.
-pub(crate) fn finished(row: &TableRow, id: PartitionId, ended: u64) -> Option<TableRow> {
+pub fn finished(row: &TableRow, id: PartitionId, ended: u64) -> Option<TableRow> {
     let (mut row, reshape) = taken(row, id, &[StepRow::HandingOver, StepRow::Withdrawing])?;
     let partitions = row.partitions_of_mut(reshape.storage_id)?;
     let at = partitions.iter().position(|held| reshape.sources.first() == Some(held))?;
@@ -143,9 +149,25 @@ pub(crate) fn finished(row: &TableRow, id: PartitionId, ended: u64) -> Option<Ta
 
 /// The row without its reshape, and that reshape, if it is at one of `steps`.
 fn taken(row: &TableRow, id: PartitionId, steps: &[StepRow]) -> Option<(TableRow, ReshapeRow)> {
+    let at = row
+        .extras
+        .layout
+        .reshapes
+        .iter()
+        .position(|held| held.id() == id && steps.contains(&held.step))?;
     let mut row = row.clone();
-    let reshape = row.extras.layout.reshape.take()?;
-    (reshape.id() == id && steps.contains(&reshape.step)).then_some((row, reshape))
+    let reshape = row.extras.layout.reshapes.remove(at);
+    Some((row, reshape))
+}
+
+/// Reverses [`taken`], with the reshape at `step`.
+fn at_step((mut row, reshape): (TableRow, ReshapeRow), step: StepRow) -> TableRow {
+    let reshapes = &mut row.extras.layout.reshapes;
+    reshapes.insert(
+        reshapes.partition_point(|held| held.id() < reshape.id()),
+        ReshapeRow { step, ..reshape },
+    );
+    row
 }
 
 /// Returns the partition as a former one is stored: without its cuts, because nobody looks for its keys.

@@ -11,15 +11,18 @@ use tokio::time::Instant;
 
 use super::Reshaper;
 
-/// The partitions of a table and its global indexes, with the reshape that is under way.
+/// The partitions of a table and its global indexes, with the reshapes that are under way.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionsReport {
     table_name: String,
     /// Those of the table and then those of each global index, in the order of their keys.
     partitions: Vec<PartitionReport>,
+    /// The first of `changes`, for clients of release 0.3.
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<ChangeReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    changes: Vec<ChangeReport>,
 }
 
 /// The place, size and traffic of one partition.
@@ -85,7 +88,8 @@ impl Reshaper {
         Ok(Some(PartitionsReport {
             table_name: table_name.to_owned(),
             partitions: partitions.collect(),
-            change: table.row.extras.layout.reshape.as_ref().map(ChangeReport::of),
+            change: table.row.extras.layout.reshapes.first().map(ChangeReport::of),
+            changes: table.row.extras.layout.reshapes.iter().map(ChangeReport::of).collect(),
         }))
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeAsk, ReshapeName};
 use stator_catalog::rows::{PartitionRow, StepRow};
-use stator_group::changes::Changes;
+use stator_formats::FormatLevel;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_group::guard::Known;
@@ -23,6 +23,8 @@ use stator_types::Hlc;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::recount::inherited_tallies;
+use super::resume::resuming;
 use super::{Reshape, Reshaper};
 
 /// How long one request migrates items. A router asks again after a second and a half.
@@ -46,6 +48,10 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         let mut turn = turn(leader, deadline).await?;
         let reshape = self.find_reshape(name, deadline).await?;
+        // A request that was delayed must not touch a target that is complete.
+        if ended(leader, &reshape)?.is_some() {
+            return Ok(ReshapeAnswer::NotYet);
+        }
         if let Some(target) = reshape.row.target() {
             if !turn.as_ref().is_some_and(|migration| migration.is_for(name.id, leader.term())) {
                 *turn = Some(self.begin_migration(leader, &reshape, deadline).await?);
@@ -53,6 +59,10 @@ impl Reshaper {
             let migration = turn.as_mut().ok_or(Refusal::NotExecuted)?;
             match self.migrate_for_a_while(&reshape, target, migration, deadline).await? {
                 ReshapeAnswer::Ready => {}
+                // The target refuses a deposed leader, whose successor goes on with the migration.
+                ReshapeAnswer::Lost => {
+                    return leader.confirm(Unconfirmed::new(ReshapeAnswer::Lost), deadline).await;
+                }
                 unfinished => return Ok(unfinished),
             }
         }
@@ -80,7 +90,12 @@ impl Reshaper {
         leader.local.settle_writes(deadline).await?;
         let (reshape, term, id) =
             (reshape.row.id(), leader.term(), self.cluster.random.below(u64::MAX));
-        Ok(Migration { reshape, term, id, parcels: 0, unsent })
+        let migration = Migration { reshape, term, id, parcels: 0, unsent };
+        Ok(if self.cluster.format_level() >= FormatLevel::PARTITION_ROWS {
+            resuming(migration)
+        } else {
+            migration
+        })
     }
 
     async fn migrate_for_a_while(
@@ -138,6 +153,9 @@ impl Reshaper {
         marks: Vec<(PartitionId, ChangePosition)>,
         deadline: Instant,
     ) -> Result<(), Refusal> {
+        if self.compare_items(reshape, target, migration, deadline).await? {
+            return Ok(());
+        }
         let size_bytes_max = self.cluster.batch_bytes(if self.is_paced(migration) {
             paced_parcel_size_bytes(self.cluster.slowest_round_trip())
         } else {
@@ -176,7 +194,7 @@ impl Reshaper {
         let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
             // The target belongs to another migration, or is gone. Start anew, so that the first parcel reports the loss.
-            Err(Refusal::StaleRoute) => {
+            Err(Refusal::StaleRoute) if row.target().is_some() => {
                 *turn = None;
                 return Ok(ReshapeAnswer::NotYet);
             }
@@ -187,7 +205,7 @@ impl Reshaper {
             }
         };
         let hlc = leader.local.replica.next_hlc();
-        let mut changes = Changes::default();
+        let mut changes = inherited_tallies(&*self.cluster.engine.snapshot(), row)?;
         for source in &row.sources {
             leader.check(source)?;
             changes.extend(reshape.staged(source, Stage::Ended { hlc: hlc.0 }, hlc));
@@ -201,7 +219,7 @@ impl Reshaper {
         let entry = Entry { hlc: Some(hlc), ..Entry::new(LogTarget::GROUP, changes) };
         leader.log(entry, Unconfirmed::new(()), (fence, turn), deadline).await?;
         // The turn is free when this leader refuses reads of the sources. Before that no successor may take a write.
-        drop(self::turn(leader, deadline).await?);
+        self::turn(leader, deadline).await?.take_if(|migration| migration.reshape == name.id);
         row.sources.iter().for_each(|source| leader.local.backlog.forget(source.partition_id));
         Ok(ReshapeAnswer::Ended(hlc.0))
     }

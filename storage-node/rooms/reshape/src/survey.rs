@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
 use stator_catalog::message::Refusal;
-use stator_catalog::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk};
+use stator_catalog::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk, ReshapeName};
 use stator_catalog::rows::ReshapeRow;
 use stator_catalog::{CatalogState, Table};
 use stator_formats::FormatLevel;
@@ -16,13 +16,11 @@ use stator_replication::{GroupId, PartitionId};
 use stator_throughput::traffic::look_period;
 use tokio::time::{Instant, timeout};
 
+use super::Reshaper;
 use super::balance::{Seen, needs_group, wishes};
 use super::drive::End;
 use super::plan::{Shape, Wish, begun};
-use super::{Reshape, Reshaper};
 
-/// Reshapes that run side by side, in as many tables.
-const RESHAPES_AT_ONCE: usize = 8;
 /// How long a group may take to report.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
 /// How long a partition is left alone whose reshape got no further.
@@ -60,6 +58,7 @@ impl Reshaper {
                         self.look_at_partitions(&memory).await;
                     }
                     self.begin_reshapes(&memory).await;
+                    tokio::time::sleep(self.cluster.catalog.current().scan_pause()).await;
                 }
                 if is_due {
                     next_look = Instant::now() + every;
@@ -78,12 +77,10 @@ impl Reshaper {
             let state = self.cluster.catalog.current();
             let now = self.cluster.leads_meta().then_some(state.version);
             if now.is_some() && now != looked_at {
-                for reshape in state.tables.values().cloned().filter_map(Reshape::of) {
-                    if driven.insert(reshape.row.id()) {
-                        running.push(async move {
-                            (self.drive_reshape(&reshape.name()).await, reshape.row)
-                        });
-                    }
+                for (table, row) in state.reshapes().filter(|(_, row)| driven.insert(row.id())) {
+                    let (name, row) =
+                        (ReshapeName { table: table.row.name.clone(), id: row.id() }, row.clone());
+                    running.push(async move { (self.drive_reshape(&name).await, row) });
                 }
             }
             looked_at = now;
@@ -138,18 +135,20 @@ impl Reshaper {
                 limits: self.limits,
                 measures: &memory.measures,
                 open_groups: &state.receiving_groups().filter(is_open).collect(),
-                shunned: &memory.shunned.keys().copied().collect(),
+                shunned: &memory
+                    .shunned
+                    .keys()
+                    .copied()
+                    .chain(self.lineage.partitions_being_copied())
+                    .collect(),
                 now_millis: self.cluster.now_millis(),
                 stream_horizon_millis: self.streams.stream_horizon_millis(),
             };
             *self.wants_group_beside.lock() =
                 needs_group(&state, seen).then_some(state.groups.len());
-            wishes(&state, seen, |table| !state.is_being_copied(table))
+            wishes(&state, seen)
         };
-        let running =
-            state.tables.values().filter(|table| table.row.extras.layout.reshape.is_some());
-        let room = RESHAPES_AT_ONCE.saturating_sub(running.count());
-        for (table, wish) in wishes.into_iter().take(room) {
+        for (table, wish) in wishes {
             if let Err(refusal) = self.begin_reshape(table, &wish).await {
                 tracing::debug!(
                     table = table.row.name,
@@ -166,6 +165,11 @@ impl Reshaper {
         let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
             // The group may be forming still, or may have begun to end since the wish.
             Shape::Move(group) if !state.receiving_groups().any(|id| id == group) => None,
+            _ if state.formats.level < FormatLevel::PARTITION_ROWS
+                && !newest.row.extras.layout.reshapes.is_empty() =>
+            {
+                None
+            }
             _ => begun(&newest.row, wish, counters),
         };
         let has_begun = self.cluster.change_table(&table.row, plan).await?;

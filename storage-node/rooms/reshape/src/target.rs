@@ -72,7 +72,7 @@ impl Reshaper {
     }
 
     /// The successor with its stage, which nobody changes while the latch is held.
-    async fn latched_target<'a>(
+    pub(super) async fn latched_target<'a>(
         &self,
         leader: &Leader,
         reshape: &'a Reshape,

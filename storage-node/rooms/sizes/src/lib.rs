@@ -1,8 +1,12 @@
 //! Counting the items of tables and indexes, for DescribeTable.
 //!
-//! As in DynamoDB the figures are those of the last count (docs/internals/dynamodb.md, "Control plane"). Each node slowly
+//! From format level 4 on they are sums of replicated counters (`tallies.rs`). This file counts below that level.
+//!
+//! There, as in DynamoDB, the figures are those of the last count (docs/internals/dynamodb.md, "Control plane"). Each node slowly
 //! reads its own replicas and estimates the partitions that lie elsewhere. For tables without any partition on this node it
 //! takes over the figures of a node that has one.
+
+mod tallies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,6 +20,7 @@ use stator_catalog::{CatalogState, Table};
 use stator_core::Cluster;
 use stator_core::options::Upkeep;
 use stator_core::room::Room;
+use stator_formats::FormatLevel;
 use stator_replication::{GroupId, NodeId, PartitionId};
 use stator_reshape::Reshaper;
 use stator_reshape::measure::Pace;
@@ -57,13 +62,21 @@ impl SizeCounter {
     /// Counts from time to time, until the node stops.
     pub(crate) async fn measure_tables(&self) {
         let token = self.cluster.tasks.token();
-        loop {
+        let scanning = async {
+            loop {
+                self.measure_once().await;
+            }
+        };
+        let counting = async {
+            let mut versions = self.cluster.catalog.versions();
             tokio::select! {
                 biased;
-                () = token.cancelled() => return,
-                () = self.measure_once() => {}
+                _ = versions.wait_for(|_| self.cluster.format_level() >= FormatLevel::TALLIES) => {}
+                () = scanning => {}
             }
-        }
+            self.follow_tallies().await;
+        };
+        token.run_until_cancelled(counting).await;
     }
 
     /// Counts, and then waits for the next count. Meanwhile other nodes finish theirs, so they are asked several times.
@@ -126,9 +139,11 @@ impl SizeCounter {
                 sizes.add(owner, size);
                 by_partition.insert(partition.partition_id, size);
                 for index in table.local_indexes.iter().filter(|_| owner == table.storage_id()) {
-                    let entries = self
-                        .reshape
-                        .count_range(partition.stored_range(index.storage_id), &mut pace);
+                    let entries = self.reshape.count_range(
+                        None,
+                        partition.stored_range(index.storage_id),
+                        &mut pace,
+                    );
                     sizes.add(index.storage_id, entries.await?.0);
                 }
             }

@@ -2,6 +2,7 @@
 
 mod exposition;
 pub mod metrics;
+mod moves;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,9 +161,15 @@ impl Status {
         };
         let stalled = self.surveyed.stalled();
         let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
+        // Such as a replica that installs a snapshot.
+        let unreadable = groups
+            .iter()
+            .filter(|(_, local)| !local.replica.is_readable())
+            .map(|(group, _)| *group);
         NodeReport {
-            stalled: own.map(|(group, _)| *group).collect(),
+            stalled: own.map(|(group, _)| *group).chain(unreadable).collect(),
             node: self.node_status(),
+            moves: self.moves(),
             voters: led.iter().map(|status| (status.id, ids(status))).collect(),
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
             holds: self.cluster.replication.held_groups(),

@@ -137,7 +137,7 @@ impl Living {
                     index.map_or(table.row.storage_id, |index| index.storage_id)
                 };
                 let owner = id(index.filter(|index| !index.is_local));
-                let reshape = layout.reshape.iter().filter(|row| row.storage_id == owner);
+                let reshape = layout.reshapes.iter().filter(|row| row.storage_id == owner);
                 let all =
                     table.partitions(index).iter().chain(reshape.flat_map(|row| &row.successors));
                 living.insert(
@@ -158,26 +158,32 @@ impl Living {
             _ => return Vec::new(),
         };
         let wanted = migrated.partitions.iter().filter(|row| row.epoch == Epoch(prefix.epoch()));
-        let mut unneeded = vec![all];
-        for (lower, upper) in wanted.map(|row| row.range(prefix)).chain(held.iter().cloned()) {
-            let sides = [(Bound::Unbounded, beyond(lower)), (beyond(upper), Bound::Unbounded)];
-            let rest = unneeded
-                .iter()
-                .flat_map(|range| sides.iter().filter_map(|side| common(range, side)));
-            unneeded = rest.collect();
+        let mut kept =
+            Vec::from_iter(wanted.map(|row| row.range(prefix)).chain(held.iter().cloned()));
+        // A partition's range includes its lower bound.
+        kept.sort_by_cached_key(|(lower, _)| match lower {
+            Bound::Included(key) | Bound::Excluded(key) => key.clone(),
+            Bound::Unbounded => Vec::new(),
+        });
+        let (mut unneeded, mut rest) = (Vec::new(), Some(all));
+        for (lower, upper) in kept {
+            let Some(range) = &rest else { break };
+            unneeded.extend(common(range, &(Bound::Unbounded, beyond(lower))));
+            rest = common(range, &(beyond(upper), Bound::Unbounded));
         }
+        unneeded.extend(rest);
         unneeded
     }
 }
 
 /// Returns a fingerprint that changes when a migration begins or ends, and when the catalog
 /// forgets an aborted migration.
-fn migrations(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, bool, usize)> {
+fn migrations(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, usize, usize)> {
     let rows = state.tables.values().map(|table| (table.row.storage_id, &table.row.extras.layout));
     let of = |(id, layout): (StorageId, &LayoutRow)| {
-        let is_migrating = layout.reshape.as_ref().is_some_and(|row| row.target().is_some());
+        let migrating = layout.reshapes.iter().filter_map(|row| row.target());
         let given_up = layout.former.iter().filter(|former| former.successors.is_empty());
-        (id, layout.epoch, is_migrating, given_up.count())
+        (id, layout.epoch, migrating.count(), given_up.count())
     };
     rows.filter(|(_, layout)| layout.epoch > Epoch(0)).map(of).collect()
 }

@@ -6,12 +6,14 @@
 
 pub mod answer;
 mod capacity_plan;
+mod cold;
 pub mod describe;
 mod describe_index;
 mod index_plan;
 mod leftovers;
 mod lifecycle;
 pub mod plan;
+mod quotas;
 mod readers;
 pub mod removal;
 mod replicas;
@@ -40,6 +42,9 @@ impl Room for Tables {
             room.remove_dropped().await
         });
         self.cluster.run("remove leftovers", &self, async |room| room.remove_leftovers().await);
+        self.cluster.run("name cold tables", &self, async |room| {
+            room.cluster.tasks.token().run_until_cancelled(room.name_cold_tables()).await;
+        });
     }
 }
 

@@ -35,7 +35,7 @@ impl Tables {
         let step_of = |table: &Table| {
             let row = &table.row;
             let is_deleted =
-                row.status == TableStatusRow::Deleting && row.extras.layout.reshape.is_none();
+                row.status == TableStatusRow::Deleting && row.extras.layout.reshapes.is_empty();
             if is_deleted && !state.is_backed_up(row.table_id) {
                 Some(TableStep::Close)
             } else if is_deleted

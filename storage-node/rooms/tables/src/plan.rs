@@ -12,7 +12,7 @@ use stator_catalog::{CatalogState, Table};
 use stator_core::change::{Change, change_of};
 use stator_formats::FormatLevel;
 use stator_model::error::{ApiError, ErrorCode};
-use stator_model::limits::TABLES_PER_ACCOUNT_MAX;
+use stator_model::limits::Quotas;
 use stator_model::operations::{
     CreateTableRequest, CreateTableResponse, DeleteTableRequest, DeleteTableResponse,
     UpdateTableRequest, UpdateTableResponse, check_quotas,
@@ -25,9 +25,9 @@ use super::answer::{describe_as_creating, describe_as_updating, takes_the_table}
 use super::capacity_plan::count_changes;
 use super::describe::{definition_row, key_rows, take_settings};
 use super::index_plan::check_one_online;
-use super::replicas;
 use super::stream_plan::take_stream;
 use super::unsupported::UnsupportedSettings;
+use super::{quotas, replicas};
 use crate::describe::{chosen_settings, table_description};
 
 /// Partitions of a new table. Four spread a table's traffic over four groups and cost four rows.
@@ -50,6 +50,8 @@ pub struct Planner<'a> {
     pub is_alone: bool,
     /// For descriptions.
     pub sizes: &'a Sizes,
+    /// The limits of tables and of the account.
+    pub quotas: Quotas,
     /// Whether the cluster can back up now.
     pub backups: Result<(), &'a BackupsUnavailable>,
 }
@@ -91,16 +93,8 @@ impl Planner<'_> {
         if state.tables.contains_key(name.as_str()) {
             return Err(in_use(format!("Table already exists: {name}")));
         }
-        if state.tables.len() >= TABLES_PER_ACCOUNT_MAX {
-            return Err(ApiError::new(
-                ErrorCode::LimitExceededException,
-                format!(
-                    "Subscriber limit exceeded: There is a limit of {TABLES_PER_ACCOUNT_MAX} \
-                     tables per subscriber"
-                ),
-            ));
-        }
-        check_quotas(&settings, &cluster.region)?;
+        quotas::check_table_count(self.quotas, state)?;
+        check_quotas(&settings, None, self.quotas.table_units, &cluster.region)?;
         let mut other_settings = SettingsRow::default();
         if let Some(policy) = resource_policy {
             other_settings.set_policy("", policy, self.now_millis, self.enforces_policies(state)?);
@@ -149,6 +143,7 @@ impl Planner<'_> {
         row.class_changed_millis = None;
         counters.next_storage_id.0 += 1;
         self.make_indexes(&mut row, &settings, counters);
+        quotas::check_account(self.quotas, state, &row, &cluster.region)?;
         Ok(row)
     }
 
@@ -158,13 +153,29 @@ impl Planner<'_> {
         billing_mode: BillingMode,
         counters: &mut CountersRow,
     ) -> Vec<PartitionRow> {
-        let groups = self.groups.len().max(1) as u64;
         let count = match billing_mode {
             // Some programs read only the first shard of a stream, and a small table of DynamoDB has only one. In a cluster
             // of several nodes a table begins with more partitions, so that its initial traffic is spread.
             BillingMode::Provisioned if self.is_alone => 1,
             _ => PARTITIONS_DEFAULT,
         };
+        self.even_partitions(count, counters)
+    }
+
+    /// Gives a new table a partition in every group, if the cluster has more than three nodes.
+    ///
+    /// It is for a table that a restore or import fills. Such a table does not split, so four groups would take all its items.
+    pub fn spread(self, row: &mut TableRow, state: &CatalogState, counters: &mut CountersRow) {
+        if state.nodes.len() > 3 && self.groups.len() > row.partitions.len() {
+            let count = u32::try_from(self.groups.len()).unwrap_or(PARTITIONS_DEFAULT);
+            row.partitions = self.even_partitions(count, counters);
+            // Otherwise they could merge before the first load arrives.
+            row.extras.layout.split_millis = self.now_millis;
+        }
+    }
+
+    fn even_partitions(self, count: u32, counters: &mut CountersRow) -> Vec<PartitionRow> {
+        let groups = self.groups.len().max(1) as u64;
         even_ranges(count)
             .into_iter()
             .map(|(first_hash, last_hash)| {
@@ -212,13 +223,11 @@ impl Planner<'_> {
         let described_before = table_description(table, self.now_millis, self.sizes);
         let settings = request.apply(&before)?;
         replicas::check_stream_stays(&table.row, &settings)?;
-        // A table that is older than the quotas, and exceeds them, may still be changed.
-        if check_quotas(&before, &cluster.region).is_ok() {
-            check_quotas(&settings, &cluster.region)?;
-        }
+        check_quotas(&settings, Some(&before), self.quotas.table_units, &cluster.region)?;
         let mut row = table.row.clone();
         count_changes(&mut row, &before, &settings, self.now_millis)?;
         self.take_all(&mut row, &settings, counters);
+        quotas::check_account(self.quotas, state, &row, &cluster.region)?;
         row.mark_shared_changes(&table.row, self.now_millis);
         let table = Table::new(row, cluster);
         let mut description = table_description(&table, self.now_millis, self.sizes);

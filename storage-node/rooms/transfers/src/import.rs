@@ -16,10 +16,12 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use stator_backup_files::StoredFile;
+use stator_backups::delegation::Crew;
 use stator_backups::driver::Done;
 use stator_backups::load::Batches;
 use stator_backups::retry::{RetryLater, retry};
 use stator_catalog::Table;
+use stator_catalog::message::load::{Part, PartAnswer};
 use stator_catalog::rows::{
     BackupIdRow, LoadId, TransferCountsRow, TransferKind, TransferProgressRow, TransferRow,
     TransferStateRow,
@@ -59,6 +61,7 @@ struct Import {
     options: ReadOptions,
     import_arn: String,
     bucket_name: String,
+    key_prefix: Option<String>,
     /// The counts of what has been read, including unfinished parts.
     seen: Arc<Mutex<TransferCountsRow>>,
 }
@@ -97,8 +100,8 @@ impl Transfers {
         Ok(Done::default())
     }
 
-    /// Loads the source files into the new table, and returns the counts. It resumes after the files that `row` records as done.
-    async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
+    /// Finds the table and the bucket of an import.
+    async fn open_import(&self, row: &TransferRow) -> Result<Import, TransferFailure> {
         let request = ImportTableRequest::parse(row.request.as_bytes())?;
         let table = self.cluster.catalog.table(&row.table_name);
         let table = table.filter(|table| table.row.extras.loading == Some(row.job()));
@@ -106,9 +109,9 @@ impl Transfers {
             .ok_or_else(|| TransferFailure::new("InternalFailure", "the new table was removed"))?;
         let source = &request.s3_bucket_source;
         let bucket = self.bucket(&source.s3_bucket, None).await?;
-        let files = find_files(&bucket, source.s3_key_prefix.as_deref(), &row.done.through).await?;
+
         let state = self.cluster.catalog.current();
-        let import = Import {
+        Ok(Import {
             id: row.id,
             job: row.job(),
             table,
@@ -124,8 +127,16 @@ impl Transfers {
                 .map(|cluster| arn_of_transfer(row, cluster))
                 .unwrap_or_default(),
             bucket_name: source.s3_bucket.clone(),
+            key_prefix: source.s3_key_prefix.clone(),
             seen: Arc::new(Mutex::new(row.done.counts)),
-        };
+        })
+    }
+
+    /// Loads the source files into the new table, and returns the counts. It resumes after the files that `row` records as done.
+    async fn import(&self, row: &TransferRow) -> Result<TransferCountsRow, TransferFailure> {
+        let import = self.open_import(row).await?;
+        let files =
+            find_files(&import.bucket, import.key_prefix.as_deref(), &row.done.through).await?;
         let reading = self.read_parts(&import, files, row.done.clone());
         let (done, trouble) = tokio::select! {
             biased;
@@ -159,12 +170,12 @@ impl Transfers {
         mut done: TransferProgressRow,
     ) -> Result<(TransferCountsRow, Option<TransferFailure>), TransferFailure> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let at_once = processors.min(PARTS_AT_ONCE_MAX);
+        let crew = Crew::of(&self.cluster, processors.min(PARTS_AT_ONCE_MAX));
         let left: u64 = files.iter().map(|file| file.size_bytes).sum();
         let parts = parts(files, done.counts.bytes + left).into_iter();
-        let parts = parts.map(|files| self.import_files(import, files));
+        let parts = parts.map(|files| self.import_part(&crew, import, files));
         // `buffered` yields in order, so a checkpoint never skips an unfinished part.
-        let mut parts = futures::stream::iter(parts).buffered(at_once);
+        let mut parts = futures::stream::iter(parts).buffered(crew.at_once);
         let mut trouble = None;
         while let Some((through, parsed)) = parts.try_next().await? {
             done.through = through;
@@ -180,6 +191,41 @@ impl Transfers {
             }
         }
         Ok((done.counts, trouble))
+    }
+
+    /// As [`Self::import_files`], on any node of `crew`.
+    async fn import_part(
+        &self,
+        crew: &Crew<'_>,
+        import: &Import,
+        files: Vec<StoredFile>,
+    ) -> Result<(String, Parsed), TransferFailure> {
+        let part = Part::Import(
+            import.id,
+            files.iter().map(|file| (file.path.clone(), file.size_bytes)).collect(),
+        );
+        let size_bytes = files.iter().map(|file| file.size_bytes).sum();
+        let last = files.last().map(|file| file.path.clone()).unwrap_or_default();
+        let result = |answer| {
+            let PartAnswer::Imported(counts) = answer else { return None };
+            *import.seen.lock() += counts;
+            Some(Ok((last, Parsed { counts, ..Parsed::default() })))
+        };
+        crew.load((part, size_bytes), result, Box::pin(self.import_files(import, files))).await
+    }
+
+    /// Loads a part that the leader has delegated. The leader repeats a part without a valid row, because it may have to report the reason.
+    pub(crate) async fn import_delegated(
+        &self,
+        id: BackupIdRow,
+        files: Vec<(String, u64)>,
+    ) -> Option<TransferCountsRow> {
+        let row = Arc::clone(self.cluster.catalog.current().transfers.get(&id)?);
+        let files =
+            files.into_iter().map(|(path, size_bytes)| StoredFile { path, size_bytes }).collect();
+        let import = self.open_import(&row).await.ok()?;
+        let (_, Parsed { counts, .. }) = self.import_files(&import, files).await.ok()?;
+        (counts.items > counts.failed).then_some(counts)
     }
 
     /// Reads some files into the table. Returns the key of the last one.

@@ -68,6 +68,14 @@ impl TransferJobs for Transfers {
         }
     }
 
+    fn import_for_leader(
+        self: Arc<Self>,
+        id: BackupIdRow,
+        files: Vec<(String, u64)>,
+    ) -> BoxFuture<'static, Option<TransferCountsRow>> {
+        Box::pin(async move { self.import_delegated(id, files).await })
+    }
+
     fn forget(self: Arc<Self>, id: BackupIdRow) -> BoxFuture<'static, Result<Done, RetryLater>> {
         Box::pin(async move { self.forget_transfer(id).await })
     }

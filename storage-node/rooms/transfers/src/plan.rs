@@ -134,6 +134,7 @@ fn plan_import(
         resource_policy: None,
     };
     let mut table = planner.new_table(create, state, cluster, counters)?;
+    planner.spread(&mut table, state, counters);
     let of_table = (table.name.as_str(), table.table_id);
     let row = new_transfer(planner, given, TransferWorkRow::Import, of_table, state);
     table.status = TableStatusRow::Creating;

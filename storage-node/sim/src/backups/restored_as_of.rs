@@ -84,7 +84,7 @@ fn name(item: &Item) -> String {
 }
 
 /// All versions of a table's items that any node has had. Of removals only those that were recorded.
-pub(super) fn versions_of(nodes: &TestNodes, table: &Table) -> Versions {
+pub(crate) fn versions_of(nodes: &TestNodes, table: &Table) -> Versions {
     let is_item = |key: &[u8]| {
         storage_id_of(key).is_some_and(|id| id.in_epoch(FIRST_EPOCH) == table.storage_id())
     };
@@ -111,7 +111,7 @@ pub(super) fn versions_of(nodes: &TestNodes, table: &Table) -> Versions {
     versions
 }
 
-pub(super) fn as_of(versions: &Versions, cut: Hlc) -> Items {
+pub(crate) fn as_of(versions: &Versions, cut: Hlc) -> Items {
     let newest = versions.iter().filter_map(|(name, versions)| {
         let (_, item) = versions.range(..=cut).next_back()?;
         Some((name.clone(), item.clone()?))
@@ -210,10 +210,17 @@ pub(crate) async fn read(
         let merge = |scratch| Merge::until(keys.clone(), source.cut, scratch);
         let node = nodes.running().remove(0);
         let read = node.backups.read_partition(source, files, merge, Taken::default());
-        items.extend(read.await.map_err(|obstacle| Failure(format!("{obstacle:?}")))?);
+        for (key, item) in read.await.map_err(|obstacle| Failure(format!("{obstacle:?}")))? {
+            if items.insert(key, item).is_some() {
+                return Err(Failure("two partitions yield the same item".to_owned()));
+            }
+        }
     }
     Ok(items)
 }
+
+/// The histories from this seed on have the newest format level, at which archived partitions merge.
+const FIRST_MERGING_SEED: u64 = 10_000;
 
 struct History {
     kind: Kind,
@@ -226,7 +233,9 @@ struct History {
 impl History {
     /// Makes a table with some items and with recovery.
     async fn begin(seed: u64) -> Self {
-        let (kind, level) = (Kind::of(seed), FormatLevel::BACKUPS);
+        let kind = Kind::of(seed);
+        let level =
+            if seed >= FIRST_MERGING_SEED { FormatLevel::NEWEST } else { FormatLevel::BACKUPS };
         let upkeep = Upkeep { archive_every: Duration::from_millis(200), ..Upkeep::default() };
         let nodes = TestNodes::start_in(kind.surroundings(), level, seed, upkeep).await;
         let (first, soon) = (&nodes.nodes[0], Instant::now() + SOON);
@@ -236,8 +245,13 @@ impl History {
         }
         switch_recovery_on(&nodes, "orders").await;
         let table = nodes.table("orders").await;
-        let history =
-            Self { kind, nodes, table, is_over: AtomicBool::new(false), reshapes: seed % 4 >= 2 };
+        let history = Self {
+            kind,
+            nodes,
+            table,
+            is_over: AtomicBool::new(false),
+            reshapes: seed % 4 >= 2 || seed >= FIRST_MERGING_SEED,
+        };
         while kind == Kind::Dense && history.restore(None).await.is_err() {
             assert!(Instant::now() < soon, "there is no first copy");
             sleep(Duration::from_millis(100)).await;
@@ -293,7 +307,10 @@ impl History {
     }
 
     fn lacks_reshapes(&self) -> bool {
-        self.reshapes && !self.nodes.has_split_and_moved("orders")
+        let nodes = &self.nodes.nodes;
+        let lacks_merge = nodes[0].cluster.format_level() >= FormatLevel::PARTITION_ROWS
+            && nodes.iter().all(|node| node.reshape.metrics.reshapes("merge") == 0);
+        self.reshapes && (lacks_merge || !self.nodes.has_split_and_moved("orders"))
     }
 
     /// Waits until all is in the store that clients have asked for.
@@ -492,7 +509,7 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
 fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
     let asked = std::env::var("STATOR_RESTORE_SEEDS").ok();
     let seeds = asked.map_or(SEEDS, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in (0..seeds).chain(FIRST_MERGING_SEED..FIRST_MERGING_SEED + seeds / 2) {
         let violations = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
     }

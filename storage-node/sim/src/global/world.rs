@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(super) line: Mutex<harness::Line>,
     /// The items in all answers so far, by source.
     pub(super) sent: Mutex<[usize; 3]>,
+    /// The nodes, by Region, that have fetched items.
+    pub(super) fetchers: Mutex<BTreeSet<(usize, NodeId)>>,
 }
 
 struct Line {
@@ -77,7 +79,9 @@ impl RegionTransport for Line {
                 megabits.map_or(0, |megabits| answer.len() as u64 * 8 / u64::from(megabits));
             sleep(round_trip / 2 + Duration::from_micros(micros)).await;
             is_open()?;
-            world.sent.lock()[source] += Answer::decode(&answer).unwrap().items.len();
+            let items = Answer::decode(&answer).unwrap().items.len();
+            world.sent.lock()[source] += items;
+            world.fetchers.lock().extend((items > 0).then_some((self.caller, self.node)));
             Some(answer)
         };
         Box::pin(async move {
@@ -128,6 +132,7 @@ impl World {
             walled_in: Mutex::default(),
             line: Mutex::new(harness::Line::new(50, None)),
             sent: Mutex::default(),
+            fetchers: Mutex::default(),
         });
         world.all().for_each(|at| world.connect(at, &world.region(at)));
         world

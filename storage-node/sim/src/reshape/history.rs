@@ -14,6 +14,7 @@ use futures::future::{join, join_all, join3};
 use parking_lot::Mutex;
 use stator_catalog::Table;
 use stator_catalog::message::StreamPlace;
+use stator_catalog::sizes::{Size, Sizes};
 use stator_core::options::Upkeep;
 use stator_database::Database;
 use stator_engine::{Direction, Keyspace};
@@ -24,8 +25,10 @@ use stator_items::page::PageQuery;
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
 use stator_replication::GroupId;
+use stator_table::ItemHeader;
 use stator_table::change_log::StreamRecord;
 use stator_table::codec::decode_attributes;
+use stator_table::keys::storage_id_of;
 use stator_transactions::{TransactAction, TransactWrite};
 use tokio::time::{Instant, sleep};
 
@@ -222,6 +225,7 @@ impl History {
         if fault.is_none() {
             self.check_replicas(&lists).await;
             self.check_stream(&lists).await;
+            self.check_sizes().await;
         }
         std::mem::take(&mut self.record.lock().violations)
     }
@@ -306,6 +310,26 @@ impl History {
         if seen != *lists {
             self.violation("the stream does not end with the last items".to_owned());
         }
+    }
+
+    /// Waits until every node reports the number and size of the items and index entries that the engines have.
+    async fn check_sizes(&self) {
+        let (nodes, all) = (&self.nodes.nodes, Bound::Unbounded);
+        if nodes[0].cluster.format_level() < FormatLevel::TALLIES {
+            return;
+        }
+        let rows = nodes.iter().flat_map(|node| {
+            node.cluster.engine.scan(Keyspace::Items, all, all, Direction::Forward).flatten()
+        });
+        let mut stored = Sizes::default();
+        for (key, value) in BTreeMap::from_iter(rows) {
+            let bytes = ItemHeader::read(&value).unwrap().size_bytes as u64;
+            stored.add(storage_id_of(&key).unwrap().owner(), Size { items: 1, bytes });
+        }
+        let is_right = |node: &Arc<Database>| {
+            stored.all().all(|(id, size)| node.cluster.sizes().of(id) == size)
+        };
+        self.nodes.eventually("counted", || nodes.iter().all(is_right)).await;
     }
 
     /// Waits until three nodes have each item and each entry of an index, byte for byte, and no node has anything else.

@@ -88,7 +88,7 @@ fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
         nodes.cut_off(leader, false);
         let is_clean = |node: &Arc<Database>| {
             let layout = &node.cluster.catalog.table(NAME).unwrap().row.extras.layout;
-            layout.reshape.is_none()
+            layout.reshapes.is_empty()
                 && layout.former.is_empty()
                 && rows(node, Keyspace::Items) == 2_200
         };

@@ -24,7 +24,8 @@ impl TestNodes {
         let all: Vec<_> = table.all_partitions().collect();
         let pick = |count: usize| usize::try_from(self.random.below(count as u64)).unwrap();
         let (owner, row) = all[pick(all.len())];
-        let may_merge = owner == table.storage_id() && may_merge(&table.row, 0);
+        let may_merge =
+            owner == table.storage_id() && may_merge(&table.row, meta.cluster.format_level(), 0);
         let shape = match self.random.below(if may_merge { 4 } else { 2 }) {
             0 => {
                 let cuts = cuts(&meta, &table, owner, row);
@@ -63,7 +64,7 @@ impl TestNodes {
     /// Whether no node knows of a reshape in the table.
     pub(crate) fn rests(&self, name: &str) -> bool {
         let mut tables = self.nodes.iter().map(|node| node.cluster.catalog.table(name).unwrap());
-        tables.all(|table| table.row.extras.layout.reshape.is_none())
+        tables.all(|table| table.row.extras.layout.reshapes.is_empty())
     }
 
     pub(crate) fn has_split_and_moved(&self, name: &str) -> bool {

@@ -26,10 +26,11 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
     ("STATOR_PLACEMENT_NODES", "30"),
+    ("STATOR_MODEL_NODES", "200"),
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
-    | test(regions_converge_and) | test(in_any_order) | test(in_every_world)";
+    | test(regions_converge_and) | test(in_any_order) | test(in_every_world) | test(stays_bounded_through)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),

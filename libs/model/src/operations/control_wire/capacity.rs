@@ -4,7 +4,6 @@ use serde::de::MapAccess;
 
 use crate::error::{ApiError, ErrorCode};
 use crate::json::read::{Member, Members};
-use crate::limits::PROVISIONED_UNITS_MAX;
 use crate::operations::constraints::Constraints;
 use crate::table::{OnDemandThroughput, ProvisionedThroughput, TableSettings, WarmThroughput};
 
@@ -146,12 +145,13 @@ fn whose(index_name: Option<&str>) -> String {
     }
 }
 
-/// Refuses a table or an index with more throughput than an account has in a Region by default. DescribeLimits
-/// answers the same numbers.
-///
-/// # Errors
-/// LimitExceededException.
-pub fn check_quotas(settings: &TableSettings, region: &str) -> Result<(), ApiError> {
+/// The provisioned units, the on-demand limit and the warm units, for reads or for writes.
+type Units = [Option<i64>; 3];
+
+/// Returns the units of a table and of its global indexes, by index name and "Read" or "Write".
+fn all_units(
+    settings: &TableSettings,
+) -> impl Iterator<Item = ((Option<&str>, &'static str), Units)> {
     let table = (
         None,
         settings.provisioned_throughput,
@@ -166,49 +166,70 @@ pub fn check_quotas(settings: &TableSettings, region: &str) -> Result<(), ApiErr
             index.warm_throughput,
         )
     });
-    for (index_name, provisioned, limits, warm) in std::iter::once(table).chain(indexes) {
+    std::iter::once(table).chain(indexes).flat_map(|(index_name, provisioned, limits, warm)| {
         let (limits, warm) = (limits.unwrap_or_default(), warm.unwrap_or_default());
-        let read = (
-            "Read",
-            provisioned.map(|units| units.read_capacity_units),
-            limits.max_read_request_units,
-            warm.read_units_per_second,
-        );
-        let write = (
-            "Write",
-            provisioned.map(|units| units.write_capacity_units),
-            limits.max_write_request_units,
-            warm.write_units_per_second,
-        );
-        for (kind, provisioned, limit, warm) in [read, write] {
-            let too_many = |units: &i64| *units > PROVISIONED_UNITS_MAX;
-            let text = if let Some(units) = provisioned.filter(too_many) {
-                too_many_provisioned(kind, units, index_name, region)
-            } else if limit.is_some_and(|units| too_many(&units)) {
-                let asked = format!("Max{kind}RequestUnits for OnDemandThroughput");
-                too_many_asked(&asked, &whose(index_name), kind, region)
-            } else if warm.is_some_and(|units| too_many(&units)) {
-                let asked = format!("{kind}UnitsPerSecond for WarmThroughput");
-                let whose =
-                    index_name.map_or_else(|| "table".to_owned(), |name| format!("index {name}"));
-                too_many_asked(&asked, &whose, kind, region)
-            } else {
-                continue;
-            };
-            return Err(ApiError::new(ErrorCode::LimitExceededException, text));
-        }
+        let (read, write) = provisioned
+            .map(|units| (units.read_capacity_units, units.write_capacity_units))
+            .unzip();
+        [
+            (
+                (index_name, "Read"),
+                [read, limits.max_read_request_units, warm.read_units_per_second],
+            ),
+            (
+                (index_name, "Write"),
+                [write, limits.max_write_request_units, warm.write_units_per_second],
+            ),
+        ]
+    })
+}
+
+/// Refuses a table or an index with more than `units_max` read or write units. Units that it had `before` pass, because the quota
+/// may have been lowered since.
+///
+/// # Errors
+/// LimitExceededException.
+pub fn check_quotas(
+    settings: &TableSettings,
+    before: Option<&TableSettings>,
+    units_max: i64,
+    region: &str,
+) -> Result<(), ApiError> {
+    for (key @ (index_name, kind), [provisioned, limit, warm]) in all_units(settings) {
+        let earlier = before.into_iter().flat_map(all_units).filter(|(other, _)| *other == key);
+        let allowed = earlier.flat_map(|(_, units)| units).flatten().fold(units_max, i64::max);
+        let text = if let Some(units) = provisioned.filter(|units| *units > allowed) {
+            too_many_provisioned(kind, units, units_max, index_name, region)
+        } else if limit > Some(allowed) {
+            let asked = format!("Max{kind}RequestUnits for OnDemandThroughput");
+            too_many_asked(&asked, &whose(index_name), kind, region)
+        } else if warm > Some(allowed) {
+            let asked = format!("{kind}UnitsPerSecond for WarmThroughput");
+            let whose =
+                index_name.map_or_else(|| "table".to_owned(), |name| format!("index {name}"));
+            too_many_asked(&asked, &whose, kind, region)
+        } else {
+            continue;
+        };
+        return Err(ApiError::new(ErrorCode::LimitExceededException, text));
     }
     Ok(())
 }
 
-fn too_many_provisioned(kind: &str, units: i64, index_name: Option<&str>, region: &str) -> String {
+fn too_many_provisioned(
+    kind: &str,
+    units: i64,
+    units_max: i64,
+    index_name: Option<&str>,
+    region: &str,
+) -> String {
     let (of_index, what) = match index_name {
         Some(name) => (format!(" for index {name}"), "index"),
         None => (String::new(), "table"),
     };
     format!(
         "The requested {kind}CapacityUnits{of_index}, {units}, is above the per {what} maximum for the \
-         account in {region}. Per table maximum: {PROVISIONED_UNITS_MAX}. Refer to the Amazon DynamoDB \
+         account in {region}. Per table maximum: {units_max}. Refer to the Amazon DynamoDB \
          Developer Guide for current limits and how to request higher limits."
     )
 }

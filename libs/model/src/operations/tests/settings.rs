@@ -308,7 +308,7 @@ fn policy_error(arn: &str, statement: &str) -> Option<String> {
 #[test]
 fn limits_and_endpoints_are_told() {
     assert_eq!(
-        DescribeLimitsResponse::default().to_json(),
+        DescribeLimitsResponse::of(crate::limits::Quotas::DEFAULT).to_json(),
         br#"{"AccountMaxReadCapacityUnits":80000,"AccountMaxWriteCapacityUnits":80000,"TableMaxReadCapacityUnits":40000,"TableMaxWriteCapacityUnits":40000}"#
     );
     let endpoint = DescribeEndpointsResponse { address: "localhost:8000".to_owned() };

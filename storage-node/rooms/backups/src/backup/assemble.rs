@@ -9,6 +9,7 @@ use stator_backup_files::{BackupStore, FileEntry, FileError, StoreError, names};
 use stator_catalog::Table;
 use stator_catalog::rows::SubjectRow;
 use stator_core::routing::REQUEST_TIMEOUT;
+use stator_replication::GroupId;
 use stator_types::Hlc;
 use tokio::time::Instant;
 
@@ -89,19 +90,7 @@ impl Folder<'_> {
         partitions: &mut [PartitionFiles],
         cut: Hlc,
     ) -> Result<bool, Failure> {
-        let mut retry_budget = RetryBudget::new();
-        loop {
-            let deadline = Instant::now() + REQUEST_TIMEOUT;
-            match backups.archive.table_archived_through(self.table, cut, deadline).await {
-                Ok(archived) if archived.through >= cut => break,
-                Ok(archived) if archived.has_gap => return Ok(false),
-                Ok(_) => {
-                    let reason = "changes wait for the backup store".to_owned();
-                    retry_budget.wait(JobError::Transient(reason)).await?;
-                }
-                Err(refusal) => retry_budget.wait(refusal).await?,
-            }
-        }
+        let Some(ids) = self.archived_groups(backups, cut).await? else { return Ok(false) };
         // Leaders that know of the next span no longer report the gap that ended this one.
         let state = backups.cluster.catalog.current();
         let archive = state.archives.get(&self.table.row.table_id);
@@ -109,7 +98,7 @@ impl Folder<'_> {
         if open != Some(self.span_millis) {
             return Ok(false);
         }
-        let ids = Vec::from_iter(groups_for_store(self.table));
+
         let groups = retry(|| async {
             let groups = groups(self.store, &ids).await?;
             // Only the group manifests can prove that no change file is missing.
@@ -121,7 +110,7 @@ impl Folder<'_> {
         .await?;
         let span = self.span();
         let lineage = retry(|| Lineage::of(self.store, &span)).await?;
-        retry(|| std::future::ready(lineage.check(partitions))).await?;
+        retry(|| lineage.check(self.store, partitions)).await?;
         for files in partitions {
             let found = retry(|| lineage.changes(self.store, files, cut, &groups)).await?;
             files.changes.clear();
@@ -130,6 +119,34 @@ impl Folder<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Waits until the table's changes up to `cut` are archived, and returns the groups that had some. `None` if the archive has lost some.
+    async fn archived_groups(
+        &self,
+        backups: &Backups,
+        cut: Hlc,
+    ) -> Result<Option<Vec<GroupId>>, Failure> {
+        let (mut retry_budget, soon) = (RetryBudget::new(), || Instant::now() + REQUEST_TIMEOUT);
+        loop {
+            let table = backups.newest_of(self.table)?;
+            match backups.archive.table_archived_through(&table, cut, soon()).await {
+                Ok(archived) if archived.through >= cut => {
+                    // A partition may have moved to another group meanwhile. A move that begins from now on ends after `cut`.
+                    retry(|| backups.cluster.catch_up(soon())).await?;
+                    let awaited = groups_for_store(&table);
+                    if groups_for_store(&*backups.newest_of(self.table)?).is_subset(&awaited) {
+                        return Ok(Some(Vec::from_iter(awaited)));
+                    }
+                }
+                Ok(archived) if archived.has_gap => return Ok(None),
+                Ok(_) => {
+                    let reason = "changes wait for the backup store".to_owned();
+                    retry_budget.wait(JobError::Transient(reason)).await?;
+                }
+                Err(refusal) => retry_budget.wait(refusal).await?,
+            }
+        }
     }
 
     /// Copies files with changes of one partition into the backup's folder.

@@ -70,7 +70,12 @@ impl Backups {
                 (table, note.span_millis, Some(CopyManifest { partitions: note.partitions }))
             }
         };
-        if table.row.partitions.len() > PARTITIONS_HELD_MAX {
+        // A partition whose copy was complete may have split or moved since the note.
+        let ids = table.row.partitions.iter().map(|row| row.partition_id.0);
+        let is_reshaped = noted
+            .as_ref()
+            .is_some_and(|noted| noted.partitions.iter().map(|files| files.partition).ne(ids));
+        if is_reshaped || table.row.partitions.len() > PARTITIONS_HELD_MAX {
             return Ok(None);
         }
         let held = Held::known(noted.iter().flat_map(|noted| &noted.partitions).map(|files| {

@@ -87,7 +87,9 @@ async fn size_after_newest_copy(
     let copy: CopyManifest = load(store, &path).await?;
     let lineage = Lineage::of(store, &folder).await?;
     let mut bytes = 0;
-    for (id, from) in copy.partitions.iter().flat_map(|files| lineage.family(files)) {
+    for (id, from) in
+        BTreeMap::from_iter(copy.partitions.iter().flat_map(|files| lineage.family(files)))
+    {
         bytes += size_behind(store, &names::changes(&folder, id), from).await?;
     }
     Ok(bytes)

@@ -132,10 +132,12 @@ impl SpanFiles<'_> {
         let items = Vec::from_iter(copy.partitions.iter().flat_map(|files| &files.items));
         self.samples.add(folder, &items, self.depth);
         check::files(self.store, folder, &items, self.depth).await?;
-        lineage.check(&copy.partitions)?;
-        let mut all = Vec::new();
+        lineage.check(self.store, &copy.partitions).await?;
+        let (mut all, mut paths) = (Vec::new(), std::collections::BTreeSet::new());
         for files in &copy.partitions {
-            for (_, changes) in lineage.changes(self.store, files, cut, self.marks).await? {
+            for (_, mut changes) in lineage.changes(self.store, files, cut, self.marks).await? {
+                // Both sources of a merge lead to the same files.
+                changes.retain(|entry| paths.insert(entry.path.clone()));
                 for entry in &changes {
                     check::contents(self.store, entry, self.depth).await?;
                 }

@@ -14,6 +14,7 @@ use stator_core::change::Change;
 use stator_formats::FormatLevel;
 use stator_formats::message::decode;
 use stator_model::error::{ApiError, ErrorCode};
+use stator_model::limits::Quotas;
 use stator_model::operations::{
     CreateTableRequest, RestoreTableFromBackupResponse, backup_table_not_found, job_errors,
     stream_label,
@@ -83,7 +84,13 @@ pub fn plan_restore(
     }
     let request = CreateTableRequest::parse(create_table.as_bytes())?;
     let settings = request.settings.clone();
-    let mut row = planner.new_table(request, state, cluster, counters)?;
+    // A cluster's recovery brings back all tables, even onto nodes with lower quotas.
+    let quotas = if is_one_of_all { Quotas::NONE } else { planner.quotas };
+    let mut row = Planner { quotas, ..planner }.new_table(request, state, cluster, counters)?;
+    // The many tables of a cluster's recovery spread by themselves.
+    if !is_one_of_all {
+        planner.spread(&mut row, state, counters);
+    }
     let members: serde_json::Value = serde_json::from_str(&create_table).unwrap_or_default();
     if let Some(policy) = members.get(STORED_POLICY).and_then(|text| text.as_str()) {
         row.settings.set_policy("", policy.to_owned(), planner.now_millis, false);

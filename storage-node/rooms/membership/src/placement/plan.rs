@@ -11,6 +11,8 @@
 //! A voter is only ever exchanged for another one, so a group keeps its number of replicas. Only the second rule changes that number.
 //! A node that does not answer keeps its replicas for a while, because it may just restart. It gets no new ones.
 //!
+//! Several groups change at once. A node receives at most [`COPIES_PER_NODE`] replicas at a time, and sends as many.
+//!
 //! The rules converge. Each of the first three reduces its own count of violations, and no later
 //! rule raises it again. Replicas and leaderships move only to a node that has at least two fewer.
 
@@ -18,6 +20,7 @@ mod relief;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use stator_catalog::CatalogState;
 use stator_catalog::rows::{GroupRow, Row as _, group_key};
@@ -28,6 +31,8 @@ use self::relief::{Ways, relief};
 
 /// Voters of a group in a cluster of at least as many nodes. Three survive the loss of one.
 const VOTERS: usize = 3;
+/// The most replicas that a node receives at a time, and the most that it sends. They share its budget for background work.
+pub const COPIES_PER_NODE: usize = 3;
 /// A replica may move to a node that then gives another one away, because rack constraints
 /// sometimes allow no direct move. The second step is always possible after the first, so this
 /// converges. Longer paths might not.
@@ -35,13 +40,17 @@ const REPLICA_STEPS_MAX: usize = 2;
 
 /// What the nodes report.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Observed {
+pub struct Observed {
     /// The nodes that are ready, by id.
     pub(crate) nodes: BTreeMap<NodeId, ObservedNode>,
     /// The nodes that vote in each group, as its leader reports them.
-    pub(crate) voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
+    pub voters: BTreeMap<GroupId, BTreeSet<NodeId>>,
+    /// The leader of each group, which sends its new replicas.
+    pub leaders: BTreeMap<GroupId, NodeId>,
     /// The nodes that have been away for too long. One that returns gets replicas like a new node.
     pub(crate) lost: BTreeSet<NodeId>,
+    /// The replicas that could not serve as leaders now.
+    pub(crate) stalled: BTreeSet<(GroupId, NodeId)>,
 }
 
 /// The disk space and the replicas of a node that is ready.
@@ -58,32 +67,40 @@ pub(crate) struct ObservedNode {
 
 /// A group's new voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Assignment {
-    pub(crate) group_id: GroupId,
+pub struct Assignment {
+    /// The group that changes.
+    pub group_id: GroupId,
     /// The first is the preferred leader.
-    pub(crate) voters: Vec<NodeId>,
+    pub voters: Vec<NodeId>,
     /// Why, for the log.
     pub(crate) reason: &'static str,
 }
 
 impl Assignment {
-    pub(crate) fn change(self) -> Change {
-        let row = GroupRow { group_id: self.group_id, voters: self.voters };
-        Change::of_rows(vec![(group_key(row.group_id), Some(row.encode()))], Vec::new())
+    fn row(&self) -> GroupRow {
+        GroupRow { group_id: self.group_id, voters: self.voters.clone() }
+    }
+
+    /// Returns the change of the catalog that makes `all` these assignments.
+    pub fn change(all: &[Self]) -> Change {
+        let rows = all.iter().map(|next| (group_key(next.group_id), Some(next.row().encode())));
+        Change::of_rows(rows.collect(), Vec::new())
     }
 }
 
 impl Observed {
     /// Returns the best case: all nodes but the `lost` ones are ready, and every group has the
     /// catalog's voters. If even that yields no assignment, the caller need not poll the nodes.
-    pub(crate) fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
+    pub fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
         let node = ObservedNode { has_room: true, ..ObservedNode::default() };
         let ready = state.nodes.keys().filter(|id| !lost.contains(id));
         let voters = |row: &GroupRow| (row.group_id, row.voters.iter().copied().collect());
         Self {
             nodes: ready.map(|id| (*id, node.clone())).collect(),
             voters: state.groups.values().map(voters).collect(),
+            leaders: BTreeMap::new(),
             lost,
+            stalled: BTreeSet::new(),
         }
     }
 
@@ -102,23 +119,38 @@ impl Observed {
     }
 }
 
-/// Returns the next change of voters. `None` if none is needed, or while an earlier change is under
-/// way.
+/// Returns the changes of voters that may begin now, at most one for each group.
+pub fn assignments(state: &CatalogState, seen: &Observed) -> Vec<Assignment> {
+    let (mut state, mut all) = (state.clone(), Vec::<Assignment>::new());
+    while let Some(next) = next_assignment(&state, seen)
+        .filter(|next| all.iter().all(|made| made.group_id != next.group_id))
+    {
+        Arc::make_mut(&mut state.groups).insert(next.group_id, next.row());
+        all.push(next);
+    }
+    all
+}
+
+/// Returns the next change of voters. `None` if none is needed, or if it has to wait.
 pub(crate) fn next_assignment(state: &CatalogState, seen: &Observed) -> Option<Assignment> {
     let map = Map::new(state, seen);
     let is_replacing = state.replacements.values().any(|row| !row.is_finished);
-    if is_replacing || !state.groups.values().all(|row| seen.has_voters(row)) {
+    if is_replacing || !state.groups.keys().all(|group| seen.voters.contains_key(group)) {
         return map.call_off();
     }
-    map.replace_leavers()
+    map.call_off()
+        .or_else(|| map.replace_leavers())
         .or_else(|| map.add_voters())
         .or_else(|| map.spread_over_racks())
-        .or_else(|| map.spread_replicas())
-        .or_else(|| map.spread_leaders())
+        .or_else(|| map.move_replica())
+        // These two take several steps, which they choose as if no node were busy.
+        .or_else(|| {
+            map.is_quiet().then(|| map.spread_replicas().or_else(|| map.spread_leaders()))?
+        })
 }
 
 /// The voters of a new group. `None` while a group is still to get its voters, or too few nodes are ready.
-pub(crate) fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<NodeId>> {
+pub fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<NodeId>> {
     if !state.groups.values().all(|row| seen.has_voters(row)) {
         return None;
     }
@@ -147,6 +179,10 @@ struct Map<'a> {
     racks: BTreeMap<NodeId, &'a str>,
     /// How many groups each of them votes in, by the catalog.
     replicas: BTreeMap<NodeId, usize>,
+    /// The groups that have the catalog's voters, and whose leader may send another replica.
+    free: Vec<&'a GroupRow>,
+    /// How many replicas each node is receiving.
+    receiving: BTreeMap<NodeId, usize>,
 }
 
 /// A way to give the place of one voter to another node.
@@ -162,14 +198,45 @@ impl<'a> Map<'a> {
         let staying = staying.filter(|node| !seen.lost.contains(&node.node_id));
         let racks: BTreeMap<NodeId, &str> =
             staying.map(|node| (node.node_id, node.rack.as_str())).collect();
-        let count =
-            |node: &NodeId| state.groups.values().filter(|row| row.voters.contains(node)).count();
-        let replicas = racks.keys().map(|node| (*node, count(node))).collect();
-        Self { state, seen, racks, replicas }
+        let mut replicas: BTreeMap<NodeId, usize> = racks.keys().map(|node| (*node, 0)).collect();
+        let (mut receiving, mut sending) = (BTreeMap::new(), BTreeMap::<NodeId, usize>::new());
+        for (group, node) in state
+            .groups
+            .values()
+            .flat_map(|row| row.voters.iter().map(|node| (row.group_id, *node)))
+        {
+            replicas.entry(node).and_modify(|count| *count += 1);
+            if !seen.votes(group, node) {
+                *receiving.entry(node).or_default() += 1;
+                seen.leaders
+                    .get(&group)
+                    .into_iter()
+                    .for_each(|leader| *sending.entry(*leader).or_default() += 1);
+            }
+        }
+        let may_send = |row: &GroupRow| {
+            seen.leaders.get(&row.group_id).and_then(|leader| sending.get(leader))
+                < Some(&COPIES_PER_NODE)
+        };
+        let free =
+            state.groups.values().filter(|row| seen.has_voters(row) && may_send(row)).collect();
+        Self { state, seen, racks, replicas, free, receiving }
+    }
+
+    /// Whether no group is changing.
+    fn is_quiet(&self) -> bool {
+        self.free.len() == self.state.groups.len()
+    }
+
+    /// Whether each node that `voters` adds to the group may receive another replica now.
+    fn may_receive(&self, row: &GroupRow, voters: &[NodeId]) -> bool {
+        voters.iter().all(|node| {
+            row.voters.contains(node) || self.receiving.get(node) < Some(&COPIES_PER_NODE)
+        })
     }
 
     /// Replaces an incoming voter that is not ready and is either lost or leaving. It may never
-    /// return, and it blocks all other assignments. A ready node gets its replica first, and may
+    /// return, and it blocks its group. A ready node gets its replica first, and may
     /// already have it.
     fn call_off(&self) -> Option<Assignment> {
         self.state.groups.values().find_map(|row| {
@@ -183,35 +250,39 @@ impl<'a> Map<'a> {
     }
 
     fn replace_leavers(&self) -> Option<Assignment> {
-        self.state.groups.values().find_map(|row| {
+        self.free.iter().find_map(|row| {
             // The missing replica first.
-            if let Some(lost) = row.voters.iter().find(|node| self.seen.lost.contains(node)) {
-                return self.replace(
-                    row,
-                    *lost,
-                    "a node with a replica has been unreachable for too long",
-                );
-            }
-            let leaver = row.voters.iter().find(|node| !self.stays(**node))?;
-            self.replace(row, *leaver, "a node with a replica is leaving the cluster")
+            let (leaver, reason) =
+                match row.voters.iter().find(|node| self.seen.lost.contains(node)) {
+                    Some(lost) => (lost, "a node with a replica has been unreachable for too long"),
+                    None => (
+                        row.voters.iter().find(|node| !self.stays(**node))?,
+                        "a node with a replica is leaving the cluster",
+                    ),
+                };
+            self.replace(row, *leaver, reason).filter(|next| self.may_receive(row, &next.voters))
         })
     }
 
     fn add_voters(&self) -> Option<Assignment> {
-        let lacking = self.state.groups.values().filter(|row| row.voters.len() < VOTERS);
+        let lacking = self.free.iter().filter(|row| row.voters.len() < VOTERS);
         lacking.into_iter().find_map(|row| {
             let mut voters = row.voters.clone();
             while voters.len() < VOTERS {
                 voters.push(self.best(row, &voters)?);
             }
             let reason = "there are enough nodes for three replicas";
-            Some(Assignment { group_id: row.group_id, voters, reason })
+            self.may_receive(row, &voters).then_some(Assignment {
+                group_id: row.group_id,
+                voters,
+                reason,
+            })
         })
     }
 
     fn spread_over_racks(&self) -> Option<Assignment> {
         let all: BTreeSet<&str> = self.racks.values().copied().collect();
-        self.state.groups.values().find_map(|row| {
+        self.free.iter().find_map(|row| {
             let present = self.racks_of(&row.voters);
             if present >= all.len().min(row.voters.len()) {
                 return None;
@@ -226,10 +297,50 @@ impl<'a> Map<'a> {
                 )
             })?;
             let reason = "another rack has no replica yet";
-            Some(Assignment { group_id: row.group_id, voters: best.voters, reason })
+            self.may_receive(row, &best.voters).then_some(Assignment {
+                group_id: row.group_id,
+                voters: best.voters,
+                reason,
+            })
         })
     }
 
+    /// Moves a replica straight from a node with many to one with at least two fewer.
+    fn move_replica(&self) -> Option<Assignment> {
+        let mut light = Vec::from_iter(self.replicas.iter().map(|(node, count)| (*count, *node)));
+        light.sort_unstable();
+        let movable = self.free.iter().filter(|row| self.may_move(row));
+        let heavy = movable.flat_map(|row| {
+            row.voters.iter().filter_map(|from| Some((*self.replicas.get(from)?, *from, *row)))
+        });
+        let mut heavy = Vec::from_iter(heavy);
+        heavy.sort_by_key(|(count, from, _)| (Reverse(*count), *from));
+        heavy.into_iter().find_map(|(count, from, row)| {
+            let comers = light
+                .iter()
+                .take_while(|(fewer, _)| fewer + 2 <= count)
+                .filter(|(_, to)| self.may_take(row, *to));
+            let mut ways = comers.map(|(_, to)| in_place_of(&row.voters, from, *to));
+            // If the best node is busy, the group waits. Another node might have to pass the replica on.
+            let voters = ways.find(|voters| self.racks_of(voters) >= self.racks_of(&row.voters))?;
+            let reason = "another node has fewer replicas";
+            self.may_receive(row, &voters).then_some(Assignment {
+                group_id: row.group_id,
+                voters,
+                reason,
+            })
+        })
+    }
+
+    /// Whether each voter could take over the leadership, which a move may need.
+    fn may_move(&self, row: &GroupRow) -> bool {
+        let serves = |node: &NodeId| {
+            self.seen.is_ready(*node) && !self.seen.stalled.contains(&(row.group_id, *node))
+        };
+        row.voters.len() >= VOTERS && row.voters.iter().all(serves)
+    }
+
+    /// Moves a replica to a node that can pass another one on.
     fn spread_replicas(&self) -> Option<Assignment> {
         if is_even(&self.replicas) {
             return None;
@@ -273,8 +384,7 @@ impl<'a> Map<'a> {
     /// All ways to exchange one voter of a group. There are none while a voter is not ready, or in a cluster that is too small for three
     /// replicas: moving the only replica would gain nothing.
     fn exchanges(&self, row: &'a GroupRow) -> impl Iterator<Item = Exchange> {
-        let may_move =
-            row.voters.len() >= VOTERS && row.voters.iter().all(|node| self.seen.is_ready(*node));
+        let may_move = self.may_move(row);
         let comers =
             self.racks.keys().copied().filter(move |to| may_move && self.may_take(row, *to));
         comers.flat_map(move |to| {
@@ -318,10 +428,13 @@ impl<'a> Map<'a> {
         // replica. The group's size is unknown, so estimate it as the smallest mean replica size
         // among its voters. Unrelated files may inflate the larger means.
         let voters = row.voters.iter().filter_map(|voter| self.seen.nodes.get(voter));
-        let needed = voters.map(|voter| voter.replica_bytes).min().unwrap_or(0);
+        let arriving = 1 + self.receiving.get(&node).copied().unwrap_or(0) as u64;
+        let needed =
+            voters.map(|voter| voter.replica_bytes).min().unwrap_or(0).saturating_mul(arriving);
         let is_rebuilt = row.voters.iter().any(|voter| self.seen.lost.contains(voter));
-        let has_room =
-            |seen: &ObservedNode| seen.has_room && (!is_rebuilt || seen.spare_bytes >= needed);
+        let has_room = |seen: &ObservedNode| {
+            seen.has_room && ((!is_rebuilt && arriving == 1) || seen.spare_bytes >= needed)
+        };
         let is_free = |seen: &ObservedNode| has_room(seen) && !holds(seen);
         !row.voters.contains(&node) && self.seen.nodes.get(&node).is_some_and(is_free)
     }

@@ -90,7 +90,7 @@ impl World {
                 self.add_group();
                 continue;
             }
-            let Some((table, wish)) = wishes(&self.state, seen, |_| true).pop() else {
+            let Some((table, wish)) = wishes(&self.state, seen).pop() else {
                 let count = |group: &GroupId| {
                     self.row().partitions.iter().filter(|row| row.group_id == *group).count()
                 };
@@ -150,5 +150,5 @@ fn warm_throughput_asks_for_partitions_by_the_greater_of_its_parts() {
     assert_eq!(wanted(12_000, 4_000), 0);
     assert_eq!(wanted(12_001, 4_000), 5);
     assert_eq!(wanted(12_000, 64_000), 64);
-    assert_eq!(wanted(u64::MAX, 0), 256);
+    assert_eq!(wanted(u64::MAX, 0), 4_096);
 }

@@ -7,6 +7,7 @@ use stator_model::table::TableSettings;
 use super::*;
 
 const PLANNER: Planner<'_> = Planner {
+    quotas: stator_model::limits::Quotas::DEFAULT,
     cluster_id: 1,
     sizes: &Sizes::EMPTY,
     now_millis: 1_700_000_000_123,

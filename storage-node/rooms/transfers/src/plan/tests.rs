@@ -38,6 +38,7 @@ impl Catalog {
 
     fn run(&mut self, order: &TransferOrder) -> Result<serde_json::Value, ApiError> {
         let planner = Planner {
+            quotas: stator_model::limits::Quotas::DEFAULT,
             cluster_id: 1,
             now_millis: self.now_millis,
             table_id: 42 << 96,

@@ -275,11 +275,7 @@ fn a_node_that_restarts_keeps_its_replicas() {
 }
 
 #[test]
-fn nothing_moves_while_a_group_changes_or_a_node_is_replaced() {
-    let changing = |seen: &mut Observed| {
-        drop(seen.voters.insert(GroupId(4), set(&[NodeId(4), NodeId(1), NodeId(3)])))
-    };
-    assert_eq!(five(changing), None);
+fn nothing_moves_while_a_group_has_no_leader_or_a_node_is_replaced() {
     assert_eq!(five(|seen| drop(seen.voters.remove(&GroupId(3)))), None, "it has no leader");
     let mut nodes = Nodes::new(&[0, 0, 0], &[&[1]]);
     assert!(nodes.next().is_some());
@@ -394,4 +390,30 @@ fn three_nodes_that_grow_into_a_large_cluster_balance_themselves() {
     }
     nodes.check_settled();
     eprintln!("{count} nodes, {} groups: {moves} replicas moved", groups.len());
+}
+
+#[test]
+fn groups_change_side_by_side_but_each_waits_for_its_last_change() {
+    let mut nodes = Nodes::new(&[0, 1, 2, 0, 1, 2], &[[1, 2, 3].as_slice(); 12]);
+    let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
+    let first = assignments(&nodes.state, &seen);
+    assert_eq!(first.len(), 3 * COPIES_PER_NODE, "three nodes receive");
+    seen.leaders = nodes.state.groups.keys().map(|group| (*group, NodeId(1))).collect();
+    assert_eq!(assignments(&nodes.state, &seen).len(), COPIES_PER_NODE, "one node sends");
+    seen.leaders.clear();
+    first.into_iter().for_each(|next| nodes.take(next));
+    assert_eq!(assignments(&nodes.state, &seen), []);
+    (7..=9).for_each(|id: u8| nodes.join(NodeId(id.into()), id % 3));
+    let seen = Observed { voters: seen.voters, ..Observed::at_best(&nodes.state, BTreeSet::new()) };
+    assert_eq!(assignments(&nodes.state, &seen).len(), 3, "three groups are not changing");
+}
+
+#[test]
+fn a_group_keeps_its_voters_while_one_installs_a_snapshot() {
+    let nodes = Nodes::new(&[0, 1, 2, 0, 1, 2], &[[1, 2, 3].as_slice(); 6]);
+    let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
+    let first = assignments(&nodes.state, &seen)[0].group_id;
+    seen.stalled.insert((first, NodeId(2)));
+    let next = assignments(&nodes.state, &seen);
+    assert!(!next.is_empty() && next.iter().all(|next| next.group_id != first));
 }
