@@ -423,6 +423,31 @@ spec:
                 x-kubernetes-validations:
                 - message: at most one of vault and kms may be given
                   rule: '!(has(self.vault) && has(self.kms))'
+              engine:
+                description: The storage engine of each node. A change restarts one node at a time.
+                properties:
+                  cacheBytes:
+                    description: 'The size of the block cache. Absent: it follows the pod''s memory limit.'
+                    format: int64
+                    maximum: 1099511627776.0
+                    minimum: 8388608.0
+                    type: integer
+                  compactionThreads:
+                    description: 'The threads for compactions. Absent: they follow the pod''s CPU limit.'
+                    format: int32
+                    maximum: 3.0
+                    minimum: 1.0
+                    type: integer
+                  compressBeforeEncryption:
+                    description: Compress the items of STANDARD_INFREQUENT_ACCESS tables even if they are encrypted. Their sizes then depend on their contents.
+                    type: boolean
+                  memtableBytes:
+                    description: 'The size of each of the three memtables. Absent: it follows the pod''s memory limit.'
+                    format: int32
+                    maximum: 134217728.0
+                    minimum: 4194304.0
+                    type: integer
+                type: object
               env:
                 description: Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
                 items:
@@ -505,6 +530,28 @@ spec:
               priorityClassName:
                 description: Priority class of the pods.
                 type: string
+              quotas:
+                description: The limits of tables and of the account. A change restarts one node at a time.
+                properties:
+                  accountUnits:
+                    description: 'The most provisioned units of all tables and global indexes together. Absent: no limit.'
+                    format: int32
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                  tableUnits:
+                    description: 'The most units that a table or global index may set. Absent: 40000.'
+                    format: int32
+                    maximum: 1000000000.0
+                    minimum: 1.0
+                    type: integer
+                  tables:
+                    description: 'The most tables. Absent: 2500.'
+                    format: int32
+                    maximum: 10000.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               racks:
                 default:
                 - name: a

@@ -350,6 +350,8 @@ impl<'a> Builder<'a> {
     fn settings(&self) -> impl Iterator<Item = Value> {
         let spec = &self.cluster.spec;
         let limits = spec.partitions.clone().unwrap_or_default();
+        let (quotas, engine) =
+            (spec.quotas.clone().unwrap_or_default(), spec.engine.clone().unwrap_or_default());
         let replicates = spec.replication.is_some() || !self.standing.omits_replication_port;
         let all = [
             (
@@ -363,6 +365,16 @@ impl<'a> Builder<'a> {
             ("STATOR_PARTITION_SIZE_BYTES", limits.size_bytes.map(|n| n.to_string())),
             ("STATOR_PARTITION_WRITES", limits.writes_per_second.map(|n| n.to_string())),
             ("STATOR_PARTITION_WINDOW_SECONDS", limits.window_seconds.map(|n| n.to_string())),
+            ("STATOR_QUOTA_TABLES", quotas.tables.map(|n| n.to_string())),
+            ("STATOR_QUOTA_TABLE_UNITS", quotas.table_units.map(|n| n.to_string())),
+            ("STATOR_QUOTA_ACCOUNT_UNITS", quotas.account_units.map(|n| n.to_string())),
+            ("STATOR_ENGINE_CACHE_BYTES", engine.cache_bytes.map(|n| n.to_string())),
+            ("STATOR_ENGINE_MEMTABLE_BYTES", engine.memtable_bytes.map(|n| n.to_string())),
+            ("STATOR_COMPACTION_THREADS", engine.compaction_threads.map(|n| n.to_string())),
+            (
+                "STATOR_COMPRESS_BEFORE_ENCRYPTION",
+                engine.compress_before_encryption.map(|n| n.to_string()),
+            ),
         ];
         all.into_iter().filter_map(|(name, value)| Some(json!({"name": name, "value": value?})))
     }

@@ -83,6 +83,12 @@ pub struct StorageClusterSpec {
     /// When partitions split. A change restarts one node at a time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partitions: Option<Partitions>,
+    /// The limits of tables and of the account. A change restarts one node at a time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quotas: Option<Quotas>,
+    /// The storage engine of each node. A change restarts one node at a time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<Engine>,
     /// Name of the Region in ARNs and signatures. Fixed at creation.
     #[serde(default = "default_region")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[a-z0-9-]+$"))]
@@ -239,6 +245,45 @@ pub struct Autoscaling {
     pub disk_used_percent: Option<i32>,
 }
 
+/// The limits of tables and of the account. Read units and write units count separately.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Quotas {
+    /// The most tables. Absent: 2500.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub tables: Option<i32>,
+    /// The most units that a table or global index may set. Absent: 40000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub table_units: Option<i32>,
+    /// The most provisioned units of all tables and global indexes together. Absent: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000_000))]
+    pub account_units: Option<i32>,
+}
+
+/// The settings of the storage engine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Engine {
+    /// The size of the block cache. Absent: it follows the pod's memory limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 8_388_608, max = 1_099_511_627_776_i64))]
+    pub cache_bytes: Option<i64>,
+    /// The size of each of the three memtables. Absent: it follows the pod's memory limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 4_194_304, max = 134_217_728))]
+    pub memtable_bytes: Option<i32>,
+    /// The threads for compactions. Absent: they follow the pod's CPU limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 3))]
+    pub compaction_threads: Option<i32>,
+    /// Compress the items of STANDARD_INFREQUENT_ACCESS tables even if they are encrypted. Their sizes then depend on their contents.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compress_before_encryption: Option<bool>,
+}
+
 /// The limits of a partition of a table or index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -320,6 +365,8 @@ impl Default for StorageClusterSpec {
             volume: Volume::default(),
             autoscaling: None,
             partitions: None,
+            quotas: None,
+            engine: None,
             region: default_region(),
             account_id: default_account_id(),
             image: None,

@@ -268,3 +268,15 @@ fn the_replication_port_is_internal_until_the_spec_exposes_it() {
     assert_eq!(service.body["spec"]["type"], "NodePort");
     assert_eq!(service.body["spec"]["ports"][0]["nodePort"], 30702);
 }
+
+#[test]
+fn quotas_and_engine_settings_reach_the_nodes() {
+    let mut cluster = cluster("default");
+    cluster.spec.quotas = serde_json::from_value(json!({"accountUnits": 500})).unwrap();
+    cluster.spec.engine = serde_json::from_value(json!({"compactionThreads": 2})).unwrap();
+    let children = children_of(&cluster);
+    let template = template(&children, "a");
+    let env = template["spec"]["containers"][0]["env"].as_array().unwrap();
+    assert!(env.contains(&json!({"name": "STATOR_QUOTA_ACCOUNT_UNITS", "value": "500"})));
+    assert!(env.contains(&json!({"name": "STATOR_COMPACTION_THREADS", "value": "2"})));
+}
