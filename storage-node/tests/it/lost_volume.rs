@@ -113,11 +113,16 @@ async fn wait_whole(client: &Client, cluster: &Cluster, new: (usize, u64, u64)) 
     let asked = (at + 1) % 3;
     cluster.nodes[at].wait_ready(client).await;
     cluster.wait_replicated(client, asked).await;
-    let status = client.admin(cluster.nodes[asked].admin, "GET", "/v1/cluster").await.unwrap();
-    for group in status["groups"].as_array().unwrap() {
-        let voters = group["voters"].as_array().unwrap();
-        assert!(voters.len() == 3 && voters.iter().all(|voter| voter["caughtUp"] == true));
-    }
+    let read = || client.admin(cluster.nodes[asked].admin, "GET", "/v1/cluster");
+    // The new node takes over leaderships meanwhile, and a new leader does not know its followers' progress at once.
+    eventually("caught up", || async {
+        read().await.unwrap()["groups"].as_array().unwrap().iter().all(|group| {
+            let voters = group["voters"].as_array().unwrap();
+            voters.len() == 3 && voters.iter().all(|voter| voter["caughtUp"] == true)
+        })
+    })
+    .await;
+    let status = read().await.unwrap();
     let node = &status["nodes"][at];
     assert_eq!(node["nodeId"], id);
     assert_eq!(node["incarnation"], incarnation);

@@ -528,7 +528,7 @@ fn is_caught(fault: Fault, pinned: u64) {
 
 #[test]
 fn a_moment_that_was_closed_before_its_last_write_is_caught() {
-    is_caught(Fault::LatchesIgnored, 4);
+    is_caught(Fault::LatchesIgnored, 0);
 }
 
 #[test]

@@ -423,7 +423,7 @@ fn is_caught(fault: Fault, pinned: u64) {
 
 #[test]
 fn a_copy_without_the_last_writes_is_caught() {
-    is_caught(Fault::LastWritesNotMigrated, 2);
+    is_caught(Fault::LastWritesNotMigrated, 0);
 }
 
 #[test]

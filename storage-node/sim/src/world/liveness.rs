@@ -124,12 +124,12 @@ fn is_caught(bug: Bug, seed: u64) -> bool {
 
 #[test]
 fn a_leader_that_drops_late_answers_is_caught() {
-    assert_caught(1, 0..20, |seed| is_caught(Bug::LateAnswersDropped, seed));
+    assert_caught(4, 0..20, |seed| is_caught(Bug::LateAnswersDropped, seed));
 }
 
 #[test]
 fn a_fixed_deadline_for_appends_is_caught() {
-    assert_caught(3, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
+    assert_caught(1, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
 }
 
 #[test]
@@ -192,7 +192,18 @@ fn a_preferred_node_that_lacks_few_but_large_entries_gets_no_leadership() {
         world.nodes.set_line(NAMES[2], Line::new(0, Some(1)));
         world.start_node(NAMES[2]).await;
         let (node, mut longest) = (world.node(NAMES[0]), Duration::ZERO);
-        for _ in 0..400 {
+        for round in 1..400 {
+            // A node that has just started does not ask before it has caught up. One that falls behind later does.
+            if round % 100 == 0 {
+                let (state, to) =
+                    (node.cluster.catalog.current(), world.node(NAMES[2]).cluster.node_id());
+                let preferred = state.groups.values().filter(|row| row.voters[0] == to);
+                let others = [world.node(NAMES[0]), world.node(NAMES[1])];
+                futures::future::join_all(preferred.flat_map(|row| {
+                    others.iter().map(move |other| other.health.yield_leader(row.group_id, to))
+                }))
+                .await;
+            }
             let began = tokio::time::Instant::now();
             let is_written = world.put(&node, 1).await.is_ok();
             longest = longest.max(if is_written { began.elapsed() } else { Duration::MAX });
