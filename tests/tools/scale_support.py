@@ -153,7 +153,7 @@ class Load:
             began = time.monotonic()
             for number, (own, reader) in enumerate(itertools.cycle(zip(sockets, readers, strict=True))):
                 if number >= len(sockets):
-                    head = b"".join(itertools.takewhile(lambda line: line.strip(), reader))
+                    head = b"".join(list[bytes](itertools.takewhile(bytes.strip, reader)))
                     body = reader.read(int(head.split(b"content-length:")[1].split()[0]))
                     if not head.startswith(b"HTTP/1.1 200"):
                         self.failed += 1

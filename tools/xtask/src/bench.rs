@@ -81,6 +81,14 @@ enum Subject {
     Latency,
     /// Percentiles beside etcd at a fixed rate of new items, and with backups and splits.
     Steady,
+    /// One node with `--items` imported items under a memory limit: memory, disk space, a restart, a backup, and the cost of requests.
+    Large,
+    /// The processor time of a request on three and on nine nodes.
+    Nodes,
+    /// The time that three nodes need to spread `--items` / 5 items of 1 KB over six.
+    Growth,
+    /// The disk space and processor time of both table classes.
+    Classes,
     /// The engine and replication, each alone. `etcd` has the row `parse` for HTTP alone.
     Layers,
 }
@@ -131,6 +139,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Migration)) => {
             return with_cli("migrate_bench.py", &["--items", &options.items], options);
         }
+        (None, Some(Subject::Large)) => return at_scale("large", options),
+        (None, Some(Subject::Nodes)) => return at_scale("nodes", options),
+        (None, Some(Subject::Growth)) => return at_scale("growth", options),
+        (None, Some(Subject::Classes)) => return at_scale("classes", options),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
@@ -159,6 +171,24 @@ fn etcd() -> Result<PathBuf> {
         )
     })?;
     Ok(folder.join("etcd"))
+}
+
+fn at_scale(subject: &str, options: &Options) -> Result<()> {
+    run_command(
+        Command::new(python::environment(python::DEMO)?.join("python"))
+            .arg("-u")
+            .arg(workspace_root().join("tests/tools/scale_bench.py"))
+            .args([
+                subject,
+                "--seconds",
+                &options.seconds,
+                "--rounds",
+                &options.rounds,
+                "--items",
+                &options.items,
+            ])
+            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node")),
+    )
 }
 
 fn regions(options: &Options) -> Result<()> {
