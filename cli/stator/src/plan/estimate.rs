@@ -15,15 +15,15 @@ const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
 const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
-/// With [`REWRITE_FACTOR`] this gives the disk space of small items in docs/internals/benchmarks.md, "Sizing".
-const ITEM_OVERHEAD_BYTES: f64 = 100.0;
+/// What a compacted item takes beyond its size (docs/explanation/scale.md), rounded up.
+const ITEM_OVERHEAD_BYTES: f64 = 50.0;
 /// The engine rewrites its files in the background, by compaction.
 const REWRITE_FACTOR: f64 = 2.0;
-/// The log, the engine's journals and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
+/// The log and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
 const FIXED_DISK_BYTES: f64 = 3.0 * GIB;
 const FIXED_MEMORY_BYTES: f64 = 512.0 * MIB;
-/// Ten million items took 328 MiB more than ten thousand (docs/internals/benchmarks.md, "Sizing").
-const ITEM_MEMORY_BYTES: f64 = 35.0;
+/// The top-level indexes of table files stay in memory. The cache needs room for the filters that they lead to.
+const MEMORY_PER_DISK: f64 = 1.0 / 256.0;
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -120,7 +120,7 @@ fn cluster(options: &PlanOptions, busy_processors: f64) -> Cluster {
         _ => "the size of the data",
     };
     let rounded = |bytes: f64, step: f64| whole(bytes / step).saturating_mul(whole(step));
-    let memory = FIXED_MEMORY_BYTES + rows / nodes as f64 * ITEM_MEMORY_BYTES;
+    let memory = FIXED_MEMORY_BYTES + disk / nodes as f64 * MEMORY_PER_DISK;
     let disk = rounded(FIXED_DISK_BYTES + disk / nodes as f64, GIB).min(whole(options.node_disk));
     Cluster {
         nodes,
@@ -136,12 +136,12 @@ fn warnings(units: &Units, cluster: &Cluster, options: &PlanOptions) -> Vec<Stri
     let read = if options.consistent { units.strong_read } else { units.eventual_read };
     if units.write.max(units.index_write).max(read) > PROVISIONED_UNITS_MAX.unsigned_abs() {
         warnings.push(format!(
-            "A table can provision at most {PROVISIONED_UNITS_MAX} units of each kind. Make it on demand."
+            "By default a table can provision at most {PROVISIONED_UNITS_MAX} units of each kind. Raise --quota-table-units on the nodes, or make the table on demand."
         ));
     }
     if cluster.nodes > 3 {
         warnings.push(format!(
-            "No cluster of this size was measured. Run a load test before you order {} machines.",
+            "No cluster of this size was measured on separate machines. Run a load test before you order {} machines.",
             cluster.nodes
         ));
         warnings.push(
@@ -166,8 +166,8 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
         ),
         "The keys spread the load evenly. Each write changes one entry of each index, and no key of it.".to_owned(),
         format!(
-            "An item has {COPIES} replicas. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk and {ITEM_MEMORY_BYTES} bytes of memory. Streams and backups come on top."
-        ),
+            "An item has {COPIES} replicas. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk. Streams and backups come on top." ),
+format!("A node gets {} MiB of memory, and 1/{} of its disk space for its cache.", FIXED_MEMORY_BYTES / MIB, MEMORY_PER_DISK.recip()),
     ]
 }
 
@@ -222,14 +222,24 @@ mod tests {
         assert_eq!(nodes("--item-size 1KB --writes 2100 --indexes 1").0, 6);
         assert_eq!(nodes("--item-size 1KB --reads 24k").0, 3);
         assert_eq!(nodes("--item-size 1KB --reads 24k --consistent").0, 6);
-        assert_eq!(nodes("--item-size 1KB --items 1G"), (9, "the size of the data"));
+        assert_eq!(nodes("--item-size 1KB --items 1G"), (6, "the size of the data"));
     }
 
     #[test]
-    fn the_measured_table_fits_into_its_estimate() {
-        let cluster = plan("--item-size 100 --items 10M").unwrap().cluster;
-        assert!((3727 << 20..8 << 30).contains(&cluster.node_disk_bytes), "{cluster:?}");
-        assert!((393 << 20..=1 << 30).contains(&cluster.node_memory_bytes), "{cluster:?}");
+    fn the_page_on_scale_has_the_plan_for_its_example() {
+        let page = std::fs::read_to_string(concat!(
+            env!("STATOR_WORKSPACE"),
+            "/docs/explanation/scale.md"
+        ))
+        .unwrap();
+        let flags = page.lines().find_map(|line| line.strip_prefix("stator plan ")).unwrap();
+        let Cluster { nodes, node_processors, node_memory_bytes, node_disk_bytes, .. } =
+            plan(flags).unwrap().cluster;
+        let (memory, disk) = (node_memory_bytes.div_ceil(1 << 30), node_disk_bytes >> 30);
+        let text = format!(
+            "{nodes} nodes with {node_processors} processors, {memory} GiB of memory and {disk} GiB of disk"
+        );
+        assert!(page.contains(&text), "{text}");
     }
 
     #[test]

@@ -185,8 +185,7 @@ fn report(sides: &[Side], folder: &Path, endpoint: &Endpoint) -> Result<String> 
     }
     writeln!(
         report,
-        "After the reads the node has {:.0} MiB resident and {:.0} MiB on disk. The engine's cache (64 MiB) and its memtables \
-         (16 MiB for each of three keyspaces) are bounded; the rest are the filters and indexes of its tables on disk.",
+        "After the reads the node has {:.0} MiB resident and {:.0} MiB on disk.",
         endpoint.resident_mib()?,
         disk_mib(folder)?
     )?;
