@@ -203,6 +203,7 @@ def a_large_stream_is_described_within_the_limit(case: Case) -> None:
 def a_worker_outlasts_an_expired_key_and_other_readers(case: Case) -> None:
     (amazon, stream), [ops] = at_amazon(case, Shape()), conformance.free_ports(1)
     worker = case.start(f"--ops-listen=127.0.0.1:{ops}")
+    eventually(lambda: amazon.calls["GetRecords"])
     amazon.is_key_expired = True
     case.put(1)
     eventually(lambda: "renew the key" in case.log.read_text())
