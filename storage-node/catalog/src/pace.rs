@@ -13,7 +13,7 @@ use super::{Catalog, CatalogState};
 
 /// The pause for each row of the catalog: many times as long as all loops together need for one row.
 const PAUSE_PER_ROW: Duration = Duration::from_micros(100);
-/// So many partitions of one table count as a row.
+/// The number of partitions of one table that count as one row.
 const PARTITIONS_PER_ROW: usize = 10;
 /// Smaller catalogs get no pause, because their scan costs less than the change that causes it.
 const PACED_ROWS_MIN: usize = 100;

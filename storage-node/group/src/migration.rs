@@ -70,7 +70,7 @@ pub struct Unsent {
     written: Arc<Written>,
     /// What the scan has not passed.
     unread: VecDeque<KeyRange>,
-    /// In so many of the first ranges of `unread`, the target may have items from an earlier migration.
+    /// The number of leading ranges of `unread` in which the target may have items from an earlier migration.
     uncompared: usize,
     /// The keys of the last parcel, until it has arrived.
     in_flight: Vec<Bytes>,
@@ -288,7 +288,7 @@ pub fn list(
     epoch: u64,
     size_bytes_max: usize,
 ) -> Result<Vec<(Bytes, u64)>, EngineError> {
-    /// The most bytes of values that one list reads.
+    /// The most bytes of values that the target hashes for one listing of its items.
     const READ_BYTES_MAX: usize = 2 << 20;
     let mut source_epoch = epoch;
     for bound in [&mut range.1, &mut range.0] {

@@ -30,7 +30,7 @@ const SAMPLED_ROWS: usize = 4;
 /// The counters of one partition.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// By table or index.
+    /// The items and bytes of each table or index.
     pub counts: BTreeMap<StorageId, Count>,
     /// How far the counts can be trusted.
     pub accuracy: Accuracy,
@@ -39,12 +39,12 @@ pub struct Tally {
 /// How far the counters of a partition can be trusted.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Accuracy {
-    /// They lack the items from before format level 4, or the partition was never written.
+    /// The counters lack the items from before format level 4, or the partition was never written.
     #[default]
     Unknown,
-    /// They began as a share of another partition's, or with a bulk load.
+    /// The counters come from a split, a merge or a bulk load, and no scan has corrected them.
     Estimated,
-    /// They have followed every change since the partition was empty or was scanned.
+    /// The counters have followed every change since the partition was empty or was scanned.
     Exact,
 }
 

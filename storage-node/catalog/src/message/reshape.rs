@@ -60,7 +60,7 @@ pub struct ReshapeName {
 /// A part of a migration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ItemParcel {
-    /// Identifies the migration. A successor takes parcels of one copier only.
+    /// Identifies the migration. A successor accepts parcels from only one migration at a time.
     pub migration: u64,
     /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
     pub number: u64,

@@ -23,7 +23,7 @@ pub(super) enum Heat {
     Cold,
 }
 
-/// What cold reads share.
+/// The block cache and the open files for reads that bypass the main cache.
 #[derive(Clone)]
 pub(super) struct ColdCache {
     pub(super) blocks: Arc<Cache>,

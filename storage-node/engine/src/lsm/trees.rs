@@ -30,7 +30,7 @@ pub(super) const WATERMARK: SeqNo = 1 << 61;
 
 /// The most table files that are open at once.
 const OPEN_FILES_MAX: usize = 900;
-/// Cold reads get one in so many bytes of the cache.
+/// The size of the whole cache, divided by the part for cold reads.
 const COLD_CACHE_PART: u64 = 16;
 
 pub(super) struct Trees {

@@ -25,7 +25,7 @@ use super::retry::{Failure, RetryBudget};
 
 /// The least number of partition copies that are requested concurrently.
 const PARTITIONS_AT_ONCE: usize = 8;
-/// Each node runs so many copies at a time, across all requesters.
+/// The number of copies that each node runs at a time, across all requesters.
 const COPIES_PER_NODE: usize = 2;
 /// The most partitions in a held copy, which holds all of a table's partitions at once. A node can track four times as many copies.
 pub(super) const PARTITIONS_HELD_MAX: usize = 256;

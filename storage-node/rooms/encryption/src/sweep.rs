@@ -1,4 +1,4 @@
-//! Encrypts the items that are older than their table's newest key, and compresses those that are older than its class.
+//! Rewrites existing items: encrypts them after a change of the data key, and compresses them after a change of the table class.
 //!
 //! The leader of the meta group walks the table by position, so splits and moves do not disturb it. The leader of each partition
 //! rewrites items and local index entries under the items' latches, with their headers unchanged. Entries of global indexes go

@@ -122,7 +122,7 @@ pub struct Answer {
     /// The items and deletions of [`Reply::Changes`] or [`Reply::Items`]. They travel in postcard, after the JSON.
     #[serde(skip)]
     pub items: Vec<VersionedItem>,
-    /// Set instead of `items` if another node of this cluster has fetched the answer, and keeps them.
+    /// Set instead of `items` if another node of this cluster has fetched the answer. That node holds the items.
     #[serde(skip)]
     pub(super) carried: Option<super::carry::Carried>,
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{Reshape, Reshaper};
 
-/// The id of a migration is its term, followed by so many random bits.
+/// The number of random bits that follow the Raft term in the id of a migration.
 const RANDOM_BITS: u32 = 32;
 
 /// Makes a new migration continue whatever its target has.

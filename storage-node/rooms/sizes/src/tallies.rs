@@ -20,7 +20,7 @@ use super::{ASK_WITHIN, SizeCounter};
 
 /// The pause between two updates, with a small catalog.
 const UPDATE_EVERY: Duration = Duration::from_secs(5);
-/// With a large catalog, the pause grows by so many times its `scan_pause`.
+/// The multiple of the catalog's `scan_pause` that is added to the pause.
 const SCAN_PAUSES: u32 = 25;
 /// The size of a partition that was not scanned since the raise of the format level. Sums saturate, so they are unknown too.
 const UNKNOWN: Size = Size { items: u64::MAX, bytes: u64::MAX };

@@ -161,7 +161,7 @@ impl Status {
         };
         let stalled = self.surveyed.stalled();
         let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
-        // Such as a replica that installs a snapshot.
+        // A replica that installs a snapshot cannot serve, so it counts as stalled.
         let unreadable = groups
             .iter()
             .filter(|(_, local)| !local.replica.is_readable())
