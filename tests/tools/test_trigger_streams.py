@@ -207,6 +207,8 @@ def a_worker_outlasts_an_expired_key_and_other_readers(case: Case) -> None:
     amazon.is_key_expired = True
     case.put(1)
     eventually(lambda: "renew the key" in case.log.read_text())
+    refusals = [line for line in case.log.read_text().split("\n")[:-1] if "is expired" in line and "will retry" in line]
+    assert all("renew the key" in line for line in refusals), refusals
     eventually(lambda: f'stator_trigger_outage{{trigger="{case.name}"}} 1' in metrics(ops))
     amazon.is_key_expired, stream.other_readers = False, 2
     eventually(

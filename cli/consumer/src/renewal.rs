@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 /// After this time the process ends, because only a restart renews a key that comes from variables.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(300);
+const REMEDY: &str = "renew the key, and restart the worker if variables hold it";
 
 /// As [`Client::read`], but retries while the key has expired. Each such refusal goes to `on_expired`.
 pub(crate) async fn read<T: DeserializeOwned>(
@@ -35,7 +36,15 @@ pub(crate) fn is_key_expired(error: &CallError) -> bool {
 /// Returns the text of `error`, with the remedy if the key has expired.
 pub(crate) fn with_remedy(error: &CallError) -> String {
     if is_key_expired(error) {
-        return format!("{error}; renew the key, and restart the worker if variables hold it");
+        return format!("{error}; {REMEDY}");
     }
     error.to_string()
+}
+
+/// As [`with_remedy`], for an error and all its causes.
+pub(crate) fn chain_with_remedy(error: &anyhow::Error) -> String {
+    if error.downcast_ref().is_some_and(is_key_expired) {
+        return format!("{error:#}; {REMEDY}");
+    }
+    format!("{error:#}")
 }

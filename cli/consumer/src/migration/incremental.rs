@@ -173,7 +173,10 @@ impl Incremental<'_> {
                 Ok(true) => {}
                 Ok(false) => sleep(POLL_PERIOD).await,
                 Err(error) => {
-                    tracing::warn!("cannot check the changed items: {error:#}; will retry");
+                    tracing::warn!(
+                        "cannot check the changed items: {}; will retry",
+                        crate::renewal::chain_with_remedy(&error)
+                    );
                     sleep(RETRY_AFTER).await;
                 }
             }

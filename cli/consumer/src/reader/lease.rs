@@ -14,6 +14,7 @@ use super::plan::FENCE;
 use super::progress::Activity;
 use super::streams::Stream;
 use super::{OnExpiry, Processor, Progress, RecordsExpired, Shard};
+use crate::renewal::chain_with_remedy;
 use crate::state::{StateTable, Version};
 
 /// Between two writes of a checkpoint. After a kill, the records of this time are delivered again.
@@ -78,7 +79,7 @@ impl<P: Processor> Held<P> {
             };
             let message = match error.downcast::<RecordsExpired>() {
                 Ok(expired) => return Err(expired),
-                Err(error) => format!("{error:#}"),
+                Err(error) => chain_with_remedy(&error),
             };
             tracing::warn!(shard = shard.id, "{message}; will retry from the checkpoint");
             progress.failed(Activity::Processing, &message);

@@ -19,6 +19,7 @@ use super::progress::Report;
 use super::standby::Candidate;
 use super::streams::{Stream, table_of};
 use super::{Ended, LastError, Processor, Progress, Reader, RecordsExpired, Status};
+use crate::renewal::chain_with_remedy;
 use crate::state::{Entry, TableMissing, Version};
 
 mod discovery;
@@ -126,7 +127,7 @@ impl<P: Processor> Worker<P> {
                     return Err(error.context(CHECKPOINTS_LOST));
                 }
                 Err(error) => {
-                    tracing::warn!("{error:#}; will retry");
+                    tracing::warn!("{}; will retry", chain_with_remedy(&error));
                     self.note(&error);
                     Next::After(ROUND)
                 }
@@ -158,7 +159,7 @@ impl<P: Processor> Worker<P> {
     }
 
     fn note(&mut self, error: &anyhow::Error) {
-        self.last_error = Some(LastError::new(self.stream.now(), &format!("{error:#}")));
+        self.last_error = Some(LastError::new(self.stream.now(), &chain_with_remedy(error)));
         self.reader.status.send_if_modified(|status| {
             let Some(status) = status else { return false };
             (status.lag_millis, status.last_error) = (None, self.last_error.clone());
@@ -170,7 +171,7 @@ impl<P: Processor> Worker<P> {
     async fn round(&mut self, lister: &mut Lister) -> Result<Next> {
         match lister.collect() {
             Err(error) if is_fatal(&error) => return Err(error),
-            Err(error) => tracing::warn!("{error:#}; will retry"),
+            Err(error) => tracing::warn!("{}; will retry", chain_with_remedy(&error)),
             Ok(()) => {}
         }
         let (sent, heartbeat) = (Instant::now(), self.heartbeat(lister));
