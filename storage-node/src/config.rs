@@ -4,21 +4,20 @@
 //! port.
 
 mod access;
+mod admin;
 mod backup_store;
 mod backups;
 mod configure;
 mod engine;
 mod mirrors;
 mod quotas;
+mod upkeep;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use stator_core::options::{PartitionLimits, ScrubOptions, Upkeep};
 use stator_kit::memory::MemoryArgs;
-use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 use stator_throttle::Throttling;
@@ -26,12 +25,17 @@ pub(crate) use stator_volume::identity::names::is_node_name;
 use stator_volume::identity::names::{is_address, is_region};
 
 pub use self::access::{AccessArgs, AccessOptions};
+pub use self::admin::{
+    AdminArgs, ChooseStateArgs, KeepNodeArgs, RaiseFormatsArgs, RemoveNodeArgs, ReplaceNodeArgs,
+    ScrubArgs,
+};
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
 pub use self::engine::EngineArgs;
 pub use self::mirrors::{MirrorArgs, MirrorSettings};
 pub use self::quotas::QuotaArgs;
+pub use self::upkeep::UpkeepArgs;
 
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
@@ -82,94 +86,6 @@ pub enum Command {
     AdoptCopy(AdoptCopyArgs),
     /// Have all nodes verify their files and compare their replicas now. Waits, and fails unless all data is healthy.
     Scrub(ScrubArgs),
-}
-
-/// Where a command finds a running node.
-#[derive(Debug, Args)]
-pub struct AdminArgs {
-    /// URL of the admin API of any node. For `dev`, that of its DynamoDB API, such as http://127.0.0.1:8000.
-    #[arg(long, env = "STATOR_ADMIN", default_value = "http://127.0.0.1:7001")]
-    pub admin: String,
-    /// CA certificates for an `https` URL, in PEM.
-    #[arg(long, env = "AWS_CA_BUNDLE", default_value = SYSTEM_CA_FILE)]
-    pub ca_file: PathBuf,
-    /// Region of the cluster.
-    #[arg(long, env = "AWS_REGION", default_value = "us-east-1")]
-    pub region: String,
-    /// A key that the cluster accepts. `dev` without a credentials file needs none.
-    #[command(flatten)]
-    pub key: AccessKeyArgs,
-}
-
-/// Flags of `raise-formats`.
-#[derive(Debug, Args)]
-pub struct RaiseFormatsArgs {
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
-    /// The format level to raise the cluster to. Default: the newest that this program knows.
-    #[arg(long, value_parser = clap::value_parser!(u8).range(1..))]
-    pub level: Option<u8>,
-}
-
-/// Flags of `replace-node`.
-#[derive(Debug, Args)]
-pub struct ReplaceNodeArgs {
-    /// Name of the node that has lost its volume, as in `--peers`.
-    pub name: String,
-    /// Where the process with the empty volume runs, if that is a new machine. The node has this address from then on.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub address: Option<String>,
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
-}
-
-/// Flags of `choose-state`.
-#[derive(Debug, Args)]
-pub struct ChooseStateArgs {
-    /// The node whose history continues. Required only if the cluster has two histories.
-    pub node: Option<String>,
-    /// Erase the data of nodes that have another history or do not answer. Their replicas are rebuilt.
-    #[arg(long)]
-    pub discard: bool,
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
-}
-
-/// Flags of `remove-node`.
-#[derive(Debug, Args)]
-pub struct RemoveNodeArgs {
-    /// Name of the node.
-    pub name: String,
-    /// Return as soon as the removal has begun.
-    #[arg(long)]
-    pub no_wait: bool,
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
-}
-
-/// Flags of `keep-node`.
-#[derive(Debug, Args)]
-pub struct KeepNodeArgs {
-    /// Name of the node.
-    pub name: String,
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
-}
-
-/// Flags of `scrub`.
-#[derive(Debug, Args)]
-pub struct ScrubArgs {
-    /// Return as soon as the nodes have begun.
-    #[arg(long)]
-    pub no_wait: bool,
-    /// The node to ask, and the key to sign with.
-    #[command(flatten)]
-    pub admin: AdminArgs,
 }
 
 /// Flags of `dev`.
@@ -245,83 +161,6 @@ pub struct ConsoleArgs {
     /// address for each cache node.
     #[arg(long, env = "STATOR_CACHE_METRICS", value_delimiter = ',', value_parser = parse_address)]
     pub cache_metrics: Vec<String>,
-}
-
-/// Times of a node's background work.
-#[derive(Debug, Clone, Copy, Args)]
-pub struct UpkeepArgs {
-    /// Seconds between two scans for expired items (TTL).
-    #[arg(long, env = "STATOR_TTL_SCAN_SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub ttl_scan_seconds: u64,
-    /// Seconds between two measurements for auto scaling. Capacity rises after two high ones, and falls after 15 low ones.
-    #[arg(long, env = "STATOR_AUTO_SCALING_SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
-    pub auto_scaling_seconds: u64,
-    /// Seconds for which a stream keeps its records.
-    #[arg(long, env = "STATOR_STREAM_RETENTION_SECONDS", default_value_t = 86_400, value_parser = clap::value_parser!(u64).range(1..=604_800))]
-    pub stream_retention_seconds: u64,
-    /// Seconds for which a shard of a stream stays open before a child shard continues it.
-    #[arg(long, env = "STATOR_STREAM_SHARD_SECONDS", default_value_t = 14_400, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub stream_shard_seconds: u64,
-    /// The most seconds between two updates of ItemCount and TableSizeBytes. From format level 4 on, they follow within seconds anyway.
-    #[arg(long, env = "STATOR_TABLE_SIZE_SECONDS", default_value_t = 21_600, value_parser = clap::value_parser!(u64).range(1..=604_800))]
-    pub table_size_seconds: u64,
-    /// Seconds for which a node may be unreachable before its replicas are rebuilt on nodes with enough disk space. Use the same on all nodes.
-    #[arg(long, env = "STATOR_REBUILD_AFTER_SECONDS", default_value_t = 900, value_parser = clap::value_parser!(u64).range(10..=31_536_000))]
-    pub rebuild_after_seconds: u64,
-    /// Seconds between two uploads of a table's changes, for point-in-time recovery. If the cluster is lost, about this many
-    /// seconds of writes are lost. Each upload costs requests to the store.
-    #[arg(long, env = "STATOR_ARCHIVE_SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
-    pub archive_seconds: u64,
-    /// Bytes of items above which a partition is split. Use the same on all nodes.
-    #[arg(long, env = "STATOR_PARTITION_SIZE_BYTES", default_value_t = PartitionLimits::default().size_bytes, value_parser = clap::value_parser!(u64).range(65_536..=1 << 50))]
-    pub partition_size_bytes: u64,
-    /// Writes a second above which a partition is split. Three reads count as one write. Use the same on all nodes.
-    #[arg(long, env = "STATOR_PARTITION_WRITES", default_value_t = PartitionLimits::default().writes, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
-    pub partition_writes: u64,
-    /// Seconds over which the requests of a partition are counted. Partitions merge 288 such windows after a split at the earliest.
-    #[arg(long, env = "STATOR_PARTITION_WINDOW_SECONDS", default_value_t = PartitionLimits::default().window.as_secs(), value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub partition_window_seconds: u64,
-    /// Bytes that an item collection may have with `--throttling full`. SizeEstimateRangeGB counts in tenths of it. Lower it to
-    /// test an application. Use the same on all nodes.
-    #[arg(long, env = "STATOR_ITEM_COLLECTION_BYTES", default_value_t = Upkeep::default().item_collection_bytes, value_parser = clap::value_parser!(u64).range(1_000..=1 << 50))]
-    pub item_collection_bytes: u64,
-    /// Seconds within which the node reads all its data once, to find damage. With 0 it does so on request only.
-    #[arg(long, env = "STATOR_SCRUB_SECONDS", default_value_t = 604_800, value_parser = clap::value_parser!(u64).range(0..=31_536_000))]
-    pub scrub_seconds: u64,
-    /// Whether a node with damaged data discards it and rebuilds its replicas from the other nodes, once these have verified theirs.
-    #[arg(long, env = "STATOR_SCRUB_REPAIR", default_value_t = true, action = clap::ArgAction::Set)]
-    pub scrub_repair: bool,
-    /// Flags for the limits of tables and of the account.
-    #[command(flatten)]
-    pub quotas: QuotaArgs,
-}
-
-impl UpkeepArgs {
-    /// Returns the intervals and limits that the flags set, with defaults for those that have no flag.
-    #[must_use]
-    pub fn upkeep(self) -> Upkeep {
-        Upkeep {
-            stream_retention: Duration::from_secs(self.stream_retention_seconds),
-            stream_shard: Duration::from_secs(self.stream_shard_seconds),
-            expiry_scan: Duration::from_secs(self.ttl_scan_seconds),
-            auto_scaling: Duration::from_secs(self.auto_scaling_seconds),
-            table_sizes: Duration::from_secs(self.table_size_seconds),
-            rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
-            archive_every: Duration::from_secs(self.archive_seconds),
-            item_collection_bytes: self.item_collection_bytes,
-            quotas: self.quotas.into(),
-            scrub: ScrubOptions {
-                period: Duration::from_secs(self.scrub_seconds),
-                repairs: self.scrub_repair,
-            },
-            partitions: PartitionLimits {
-                size_bytes: self.partition_size_bytes,
-                writes: self.partition_writes,
-                window: Duration::from_secs(self.partition_window_seconds),
-            },
-            ..Upkeep::default()
-        }
-    }
 }
 
 /// Flags of `serve`.
