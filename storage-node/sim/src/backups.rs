@@ -3,6 +3,7 @@
 mod deletions;
 mod held;
 mod last_backup;
+mod late_batch;
 pub(crate) mod moments;
 mod next_leader;
 mod restore_cluster;

@@ -10,6 +10,7 @@ use stator_core::change::Change;
 use stator_core::options::Upkeep;
 use stator_formats::FormatLevel;
 use stator_replication::GroupId;
+use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{TestNodes, simulate, write};
@@ -57,6 +58,26 @@ fn a_complete_backup_only_gets_its_row() {
         meta.backups.change_for_backups(|_, _| Change::of_rows(rows, Vec::new())).await.unwrap();
         nodes.eventually("finished", || row().as_ref() != Some(&found)).await;
         assert_eq!(row(), Some(whole));
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_handover_does_not_pass_for_an_outage_of_the_store() {
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
+        for delay in 0..12 {
+            sleep(Duration::from_secs(2)).await;
+            let old = nodes.leader_of(GroupId::META).unwrap();
+            let next = nodes.nodes.iter().find(|node| !node.cluster.leads_meta()).unwrap();
+            let hand_over = async {
+                sleep(Duration::from_millis(3 * delay)).await;
+                let meta = old.cluster.local_group(GroupId::META).unwrap();
+                meta.replica.transfer_leader(next.cluster.node_id()).await.unwrap();
+            };
+            let (permit, ()) = tokio::join!(next.archive.permit(Hlc::ZERO), hand_over);
+            assert!(permit.is_ok(), "{delay}: {permit:?}");
+        }
         nodes.stop().await;
     });
 }

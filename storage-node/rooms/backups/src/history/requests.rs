@@ -168,7 +168,12 @@ impl Backups {
             Ok::<(), String>(())
         };
         match timeout_at(deadline, served).await {
-            Ok(served) => served.map_err(|reason| Refusal::api(&ApiError::unavailable(reason))),
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(reason)) => {
+                // A lost leadership is no fault of the store. The router then asks the next leader.
+                self.cluster.local_group(GroupId::META)?.lead()?;
+                Err(Refusal::api(&ApiError::unavailable(reason)))
+            }
             Err(_) => Err(Refusal::NotExecuted),
         }
     }
