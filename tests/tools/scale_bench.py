@@ -140,6 +140,10 @@ def watch_memory(region: Region, ended: threading.Event) -> None:
     print(f"  anonymous memory, at most: {peak >> 10} MiB")
 
 
+def has_count(region: Region, items: int) -> bool:
+    return bool(region.db.describe_table(TableName=TABLE)["Table"]["ItemCount"] == items)
+
+
 def large(folder: pathlib.Path, options: argparse.Namespace) -> None:
     with contextlib.ExitStack() as stack:
         sides: list[tuple[Region, int]] = []
@@ -152,12 +156,12 @@ def large(folder: pathlib.Path, options: argparse.Namespace) -> None:
                 fill(region, items, 100, [TABLE])
                 with timed("restart after a kill"):
                     restart(region)
-            until(lambda: region.db.describe_table(TableName=TABLE)["Table"]["ItemCount"] == items)  # noqa: B023
+            with timed("exact ItemCount, and the end of background work"):
+                slowly(functools.partial(has_count, region, items), HOURS)
+                settle(region)
             engine, log = (folder_bytes(region.folder / "node-0" / part) for part in ["engine", "log"])
             print(f"engine: {engine // MIB} MiB, {engine / items / 100:.2f} times the items; log: {log // MIB} MiB")
             sides.append((region, items))
-        with meanwhile(functools.partial(watch_memory, region)), timed("backup"):
-            back_up(region, TABLE, HOURS)
         requests: dict[str, Callable[[int], Request]] = {"GetItem": get, "PutItem": lambda items: put(items, 100)}
         for name, request in requests.items():
             with meanwhile(functools.partial(watch_memory, region)):
@@ -167,6 +171,8 @@ def large(folder: pathlib.Path, options: argparse.Namespace) -> None:
                 ]
                 # The first round fills the caches.
                 report(name, rounds[1:])
+        with meanwhile(functools.partial(watch_memory, region)), timed("backup"):
+            back_up(region, TABLE, HOURS)
 
 
 def report(name: str, rounds: list[list[float]]) -> None:
@@ -211,7 +217,7 @@ def growth(folder: pathlib.Path, options: argparse.Namespace) -> None:
         before = sum(processor_seconds(region))
         with meanwhile(clients), timed("from three nodes to six"):
             join_spares(region)
-            slowly(lambda: is_balanced(region), HOURS)
+            slowly(lambda: is_balanced(region), HOURS, pause_max=1)
         used = sum(processor_seconds(region)) - before
         print(f"the nodes used {used:.0f} s of processor time")
         assert load.failed == 0, f"{load.failed} of {load.sent} requests failed"

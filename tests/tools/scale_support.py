@@ -78,12 +78,12 @@ def start_import(region: Region, files: str, table: str) -> str:
     return str(begun["ImportTableDescription"]["ImportArn"])
 
 
-def slowly(condition: Callable[[], object], seconds: float) -> None:
+def slowly(condition: Callable[[], object], seconds: float, pause_max: float = 5) -> None:
     """As `until`, with so few requests that a node does not throttle its background work for them."""
     began = time.monotonic()
     while not condition():
         assert time.monotonic() - began < seconds, f"not within {seconds} s"
-        time.sleep(min(5, 0.1 + (time.monotonic() - began) / 20))
+        time.sleep(min(pause_max, 0.1 + (time.monotonic() - began) / 20))
 
 
 def finish_import(region: Region, arn: str, seconds: float = 120) -> int:

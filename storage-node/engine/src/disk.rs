@@ -240,6 +240,10 @@ impl Engine for DiskEngine {
         }
     }
 
+    fn try_ingest(&self, keyspace: Keyspace, rows: &[(Bytes, Bytes)]) -> Result<bool, EngineError> {
+        self.trees.get().map_or(Ok(false), |trees| trees.try_ingest(keyspace, rows))
+    }
+
     fn persist(&self) -> Result<(), EngineError> {
         self.change(|engine| engine.persist())
     }
@@ -298,6 +302,10 @@ impl Engine for DiskEngine {
 
     fn compaction_size_bytes(&self) -> u64 {
         self.serving().compaction_size_bytes()
+    }
+
+    fn size_bytes(&self) -> Option<u64> {
+        self.serving().size_bytes()
     }
 
     fn journal_size_bytes(&self) -> u64 {

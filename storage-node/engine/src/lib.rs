@@ -208,7 +208,7 @@ pub trait Engine: Send + Sync + 'static {
     ///
     /// Unlike a snapshot, this does not keep the engine from removing old versions, which would slow down everybody who reads keys that
     /// often change. Instead, files stay on the disk although compactions have replaced them, and memtables stay in memory. At the worst,
-    /// that is as much as the keyspace has now.
+    /// that is as much as the files that overlap the range have now.
     fn hold(
         &self,
         keyspace: Keyspace,
@@ -234,6 +234,21 @@ pub trait Engine: Send + Sync + 'static {
     /// As [`Engine::write`].
     fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
         Ok(Some(batch))
+    }
+
+    /// Writes `rows` straight to a table file, which saves the memtable and most of a compaction. Nobody else may write keys in their
+    /// range meanwhile. Unlike a batch, the rows may become durable before earlier writes.
+    ///
+    /// Returns `false`, and writes nothing, if the engine cannot take them this way. Use [`Engine::write`] then.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    fn try_ingest(
+        &self,
+        _keyspace: Keyspace,
+        _rows: &[(Bytes, Bytes)],
+    ) -> Result<bool, EngineError> {
+        Ok(false)
     }
 
     /// Makes everything written before the call durable. Without a journal that takes a flush, so call it rarely then.
@@ -301,6 +316,11 @@ pub trait Engine: Send + Sync + 'static {
         0
     }
 
+    /// Returns the bytes of all table files and memtables, if the engine knows them.
+    fn size_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Bytes of the engine's own journals on disk, for the metric; 0 where there is none.
     fn journal_size_bytes(&self) -> u64 {
         0
@@ -345,7 +365,14 @@ pub trait EngineSnapshot: Send + Sync {
         upper: Bound<&[u8]>,
         direction: Direction,
     ) -> ScanIterator<'_>;
+
+    /// Promises to read only the rows of [`Keyspace::Items`] in `ranges` from now on, and each only once.
+    /// The view then releases the other files of that keyspace, and its reads bypass the main cache.
+    fn narrow_items(&mut self, _ranges: &[KeyBounds<'_>]) {}
 }
+
+/// The lower and the upper bound of a range of keys.
+pub type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// Why an engine refused.
 #[derive(Debug, thiserror::Error)]

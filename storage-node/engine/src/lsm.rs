@@ -9,6 +9,7 @@
 mod compact;
 mod cut;
 mod flush;
+mod ingest;
 mod memtable;
 mod pacer;
 mod state;
@@ -115,12 +116,9 @@ impl Engine for LsmEngine {
         lower: Bound<&[u8]>,
         upper: Bound<&[u8]>,
     ) -> ScanIterator<'static> {
-        Snapshot::of(Arc::new(self.core.view().all_cold())).rows(
-            keyspace,
-            lower,
-            upper,
-            Direction::Forward,
-        )
+        let mut snapshot = Snapshot::of(self.core.view());
+        snapshot.narrow_items(&[(lower, upper)]);
+        snapshot.rows(keyspace, lower, upper, Direction::Forward)
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
@@ -138,6 +136,10 @@ impl Engine for LsmEngine {
             return Ok(Some(batch));
         }
         self.core.try_write(batch)
+    }
+
+    fn try_ingest(&self, keyspace: Keyspace, rows: &[(Bytes, Bytes)]) -> Result<bool, EngineError> {
+        ingest::try_ingest(&self.core, &self.trees, keyspace, rows)
     }
 
     fn persist(&self) -> Result<(), EngineError> {
@@ -188,6 +190,14 @@ impl Engine for LsmEngine {
         let threads = compact::keyspaces_of_threads(self.core.compaction_threads).iter();
         threads.filter_map(|keyspaces| keyspaces.iter().map(size).max()).sum::<u64>()
             + view.unflushed_size_bytes()
+    }
+
+    fn size_bytes(&self) -> Option<u64> {
+        let view = self.core.view();
+        Some(
+            view.tables.iter().flat_map(|tables| &tables.level_sizes).sum::<u64>()
+                + view.unflushed_size_bytes(),
+        )
     }
 
     fn files(&self) -> Vec<EngineFile> {

@@ -30,6 +30,9 @@ const BLOCK_END: u8 = 3;
 /// Bytes of pairs after which a block is full. A block is one message, and the largest value has some 400 KB.
 const BLOCK_SIZE_BYTES: usize = 512 << 10;
 
+/// The bytes that a receiver writes between two syncs. One sync of the whole file would hold up the log's syncs for seconds.
+const SYNC_BYTES: u64 = 2 << 20;
+
 /// Length and checksum before each block.
 const BLOCK_PREFIX: usize = 8;
 
@@ -72,7 +75,7 @@ impl SnapshotView {
     /// # Errors
     /// [`EngineError`] when the engine cannot be read.
     pub(crate) fn take(
-        view: Box<dyn EngineSnapshot>,
+        mut view: Box<dyn EngineSnapshot>,
         data: &dyn GroupData,
         group: GroupId,
     ) -> Result<Option<Self>, EngineError> {
@@ -80,6 +83,10 @@ impl SnapshotView {
             return Ok(None);
         };
         let ranges = ranges_of(&*view, data, group)?;
+        let items = ranges.iter().filter(|(keyspace, ..)| *keyspace == Keyspace::Items);
+        view.narrow_items(&Vec::from_iter(
+            items.map(|(_, lower, upper)| (slice(lower), slice(upper))),
+        ));
         Ok(Some(Self { group, state, ranges, view }))
     }
 
@@ -99,7 +106,7 @@ impl SnapshotView {
         if cursor.is_ended {
             return Ok(None);
         }
-        let mut block = BytesMut::new();
+        let mut block = BytesMut::with_capacity(BLOCK_SIZE_BYTES + BLOCK_SIZE_BYTES / 16);
         block.put_u8(BLOCK_PAIRS);
         while let Some((keyspace, lower, upper)) = self.ranges.get(cursor.range) {
             let after = cursor.after.take();
@@ -270,7 +277,11 @@ impl Receiving {
             }
         }
         self.file.write_at(self.offset, framed)?;
-        self.offset += framed.len() as u64;
+        let end = self.offset + framed.len() as u64;
+        if end / SYNC_BYTES > self.offset / SYNC_BYTES {
+            self.file.sync()?;
+        }
+        self.offset = end;
         Ok(())
     }
 

@@ -27,6 +27,9 @@ pub struct NodeReport {
     pub holds: BTreeSet<GroupId>,
     /// The groups whose committed entries it does not apply. Older versions do not report them.
     pub stalled: BTreeSet<GroupId>,
+    /// The bytes of its engine. Since format level 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_bytes: Option<u64>,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub clock_millis: Option<u64>,
     /// The node's wall time; `None` after an unconfirmed clock jump. Older versions do not report it.

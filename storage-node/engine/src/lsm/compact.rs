@@ -181,7 +181,7 @@ impl Job {
         }
         let view = core.view();
         let tables = view.tables.of(keyspace);
-        let is_due = tables.version != rested && !is_deferred(tables);
+        let is_due = tables.version != rested && !is_deferred(tables, core.is_ingesting());
         if is_due {
             self.phase = Phase::Leveling;
         }
@@ -213,9 +213,11 @@ fn tombstones(tables: &Tables) -> u64 {
     tables.iter().map(Table::tombstone_count).sum()
 }
 
-fn is_deferred(tables: &Tables) -> bool {
+/// Whether level 0 waits for more tables. Ingested tables do not overlap each other, so they add no run, and are merged together.
+fn is_deferred(tables: &Tables, is_ingesting: bool) -> bool {
     let mut sizes = tables.level_sizes.iter().copied();
     let (first, next) =
         (sizes.next().unwrap_or_default(), sizes.find(|size| *size > 0).unwrap_or_default());
-    tables.level_0_runs < DEFERRED_RUNS_MAX && first * PARTS_MAX < next.min(LEVEL_SIZE_BYTES)
+    tables.level_0_runs < DEFERRED_RUNS_MAX
+        && (is_ingesting || first * PARTS_MAX < next.min(LEVEL_SIZE_BYTES))
 }

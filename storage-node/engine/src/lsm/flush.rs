@@ -29,7 +29,7 @@ pub(super) fn run(core: &Arc<Core>, trees: &Trees) {
 }
 
 fn flush(core: &Core, trees: &Trees) -> Result<(), EngineError> {
-    let _flushing = trees.flushing.lock();
+    let _flushing = trees.flushing.read();
     let view = core.view();
     if view.sealed.is_empty() {
         return Ok(());

@@ -5,8 +5,9 @@
 use std::fs::File;
 use std::io;
 use std::panic::AssertUnwindSafe;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use lsm_tree::SequenceNumberCounter;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
@@ -21,6 +22,8 @@ const ROW_BYTES: usize = 256;
 /// The growth of a file between two syncs: about a millisecond of disk time. Work that does not pause syncs less often.
 const SYNC_BYTES: u64 = 192 << 10;
 const SYNC_BYTES_UNPACED: u64 = 2 << 20;
+/// The longest pause after a step of an ingestion. Its replica cannot serve meanwhile, so other work pays for the rest of the budget.
+const INGESTION_PAUSE_MAX: Duration = Duration::from_millis(2);
 /// The most files that are followed. A flush and a compaction of one tree take their ids from the same counter.
 const FOLLOWED_MAX: usize = 8;
 /// The disk space that a compaction leaves free for small files, such as a cut. The space for the next flush comes on top.
@@ -51,6 +54,11 @@ pub(super) struct Pacer {
 impl Pacers {
     pub(super) fn new(core: &Arc<Core>, folder: PathBuf) -> Self {
         Self { core: AssertUnwindSafe(Arc::clone(core)), folder, table_ids: OnceLock::new() }
+    }
+
+    /// Returns the free space of the tree's disk.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        free_bytes(&self.folder)
     }
 
     /// Call it before the work creates its first file.
@@ -85,10 +93,14 @@ impl Pacer {
         }
         let worked = self.step_began.elapsed();
         let synced_bytes = self.sync()?;
-        let pause = self.core.budget.spend(worked, synced_bytes);
+        let mut pause = self.core.budget.spend(worked, synced_bytes);
+        let is_ingestion = matches!(self.work, Work::Ingestion);
+        if is_ingestion {
+            pause = pause.min(INGESTION_PAUSE_MAX);
+        }
         self.sync_bytes = match self.core.pause_work(self.work, pause) {
             Urgency::Abort => return Err(io::Error::from(io::ErrorKind::Interrupted).into()),
-            Urgency::Low if !pause.is_zero() => SYNC_BYTES,
+            Urgency::Low if !pause.is_zero() && !is_ingestion => SYNC_BYTES,
             Urgency::Low | Urgency::High => SYNC_BYTES_UNPACED,
         };
         (self.step_bytes, self.step_began) = (0, Instant::now());
@@ -98,8 +110,7 @@ impl Pacer {
     /// Whether a compaction must abort for lack of disk space. On a full disk, the next flush or cut would stop the node.
     fn is_disk_nearly_full(&self) -> bool {
         let needed = HEADROOM_BYTES + self.core.view().unflushed_size_bytes();
-        let disk = rustix::fs::statvfs(&self.folder);
-        disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < needed)
+        free_bytes(&self.folder).is_some_and(|free| free < needed)
     }
 
     /// Syncs the files that have grown enough. Returns by how much they have.
@@ -122,6 +133,10 @@ impl Pacer {
         }
         Ok(usize::try_from(grown).unwrap_or(usize::MAX))
     }
+}
+
+fn free_bytes(folder: &Path) -> Option<u64> {
+    rustix::fs::statvfs(folder).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 impl Factory for Pacers {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
+use tokio::time::Instant;
 
 use super::memtable::{self, Memtable};
 use super::tables::Tables;
@@ -18,6 +19,9 @@ const SEALED_MAX: usize = 2;
 
 /// The number of runs in level 0 at which compactions stop pausing, shortly before writers would slow down.
 const URGENT_RUNS: usize = pace::FREE_RUNS - 1;
+
+/// A series of ingestions counts as over after this time without one.
+const INGESTING_FOR: Duration = Duration::from_secs(5);
 
 pub(super) struct Core {
     pub(super) budget: Budget,
@@ -44,9 +48,9 @@ struct State {
     /// Flushes do not pause until `flushed` reaches this number.
     hurried: u64,
     is_short: bool,
-    /// What views no longer have. A reader must not be the last owner: freeing a memtable or a file takes milliseconds.
+    last_ingestion: Option<Instant>,
+    /// The flushed memtables. A reader must not be the last owner: freeing one takes milliseconds.
     old_memtables: Vec<Arc<Memtable>>,
-    old_tables: Vec<Arc<Tables>>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -58,10 +62,11 @@ enum Phase {
     Stopping,
 }
 
-/// The two kinds of background work.
+/// The kinds of background work.
 #[derive(Clone, Copy)]
 pub(super) enum Work {
     Flush,
+    Ingestion,
     Compaction,
 }
 
@@ -208,7 +213,7 @@ impl Core {
         let before = std::mem::replace(&mut view.tables, tables);
         let replaced =
             before.into_iter().zip(view.tables.iter()).filter(|(old, new)| !Arc::ptr_eq(old, new));
-        state.old_tables.extend(replaced.map(|(old, _)| old));
+        view.old_tables.lock().extend(replaced.map(|(old, _)| old));
         *self.view.write() = Arc::new(view);
         state.flushed += flushed as u64;
         self.changed.notify_all();
@@ -223,7 +228,7 @@ impl Core {
 
     /// Takes the replaced lists of tables that no reader has any more.
     pub(super) fn take_old_tables(&self) -> Vec<Arc<Tables>> {
-        self.state.lock().old_tables.extract_if(.., |old| Arc::strong_count(old) == 1).collect()
+        self.view().old_tables.lock().extract_if(.., |old| Arc::strong_count(old) == 1).collect()
     }
 
     /// Waits for `timeout`, or for a change. Returns at once if `is_due`. Returns whether the engine still runs.
@@ -253,6 +258,7 @@ impl Core {
                     || state.sealed - state.flushed > 1
                     || state.size_bytes > state.size_bytes_max / 2
             }
+            Work::Ingestion => false,
             Work::Compaction => self.level_0_runs() >= URGENT_RUNS,
         };
         if is_urgent { Urgency::High } else { Urgency::Low }
@@ -262,6 +268,15 @@ impl Core {
         let _state = self.state.lock();
         let view = View { is_cold: Some(is_cold), ..View::clone(&self.view()) };
         *self.view.write() = Arc::new(view);
+    }
+
+    pub(super) fn note_ingestion(&self) {
+        self.state.lock().last_ingestion = Some(Instant::now());
+    }
+
+    /// Whether more ingested tables are likely to follow.
+    pub(super) fn is_ingesting(&self) -> bool {
+        self.state.lock().last_ingestion.is_some_and(|last| last.elapsed() < INGESTING_FOR)
     }
 
     pub(super) fn set_short(&self, is_short: bool) {

@@ -1,7 +1,7 @@
 //! The table files of one keyspace at one version of its tree.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use lsm_tree::{
 
 use super::view::{Row, Source};
 use crate::tree::verify::error;
-use crate::{Direction, EngineError};
+use crate::{Direction, EngineError, KeyBounds};
 
 /// Which cache a read uses.
 #[derive(Clone, Copy)]
@@ -32,6 +32,7 @@ pub(super) struct ColdCache {
 }
 
 /// One table file. lsm-tree binds a handle to its cache, so the first cold read opens a second handle.
+#[derive(Clone)]
 struct File {
     table: Table,
     cold: Arc<OnceLock<Table>>,
@@ -66,6 +67,19 @@ impl Tables {
             cold: Some((tree.id(), cold.clone())),
             level_sizes: version.iter_levels().map(|level| level.size()).collect(),
             level_0_runs: version.l0().run_count(),
+        }
+    }
+
+    /// Returns a list for reads, with only the tables that may have rows in `ranges`.
+    pub(super) fn overlapping(&self, ranges: &[KeyBounds<'_>]) -> Self {
+        let narrowed = |run: &Vec<File>| {
+            let kept = BTreeSet::from_iter(ranges.iter().flat_map(|range| positions(run, *range)));
+            kept.into_iter().filter_map(|at| run.get(at).cloned()).collect()
+        };
+        Self {
+            runs: self.runs.iter().map(narrowed).collect(),
+            cold: self.cold.clone(),
+            ..Self::default()
         }
     }
 
@@ -124,9 +138,11 @@ impl Tables {
         heat: Heat,
     ) -> impl Iterator<Item = Source> + 'a {
         self.runs.iter().enumerate().filter_map(move |(number, run)| {
-            let first = run.partition_point(|file| is_before(&file.table, &bounds.0));
-            let end = run.partition_point(|file| !is_after(&file.table, &bounds.1));
-            if first >= end {
+            let files = positions(
+                run,
+                (bounds.0.as_ref().map(|key| &**key), bounds.1.as_ref().map(|key| &**key)),
+            );
+            if files.is_empty() {
                 return None;
             }
             let tables = Arc::clone(self);
@@ -137,8 +153,7 @@ impl Tables {
                     tables.handle(tables.runs.get(number)?.get(at)?, heat).range(bounds.clone()),
                 ))
             };
-            let rows =
-                (first..end).filter_map(open).flatten().map(|found| found.map(row).map_err(error));
+            let rows = files.filter_map(open).flatten().map(|found| found.map(row).map_err(error));
             Some(match direction {
                 Direction::Forward => Box::new(rows) as Source,
                 Direction::Backward => Box::new(rows.rev()),
@@ -152,20 +167,26 @@ fn row(found: InternalValue) -> Row {
     (found.key.user_key.into(), value.map(Bytes::from))
 }
 
-fn is_before(table: &Table, lower: &Bound<Bytes>) -> bool {
+/// Returns the positions of the files in `run` that overlap a range.
+fn positions(run: &[File], (lower, upper): KeyBounds<'_>) -> Range<usize> {
+    run.partition_point(|file| is_before(&file.table, lower))
+        ..run.partition_point(|file| !is_after(&file.table, upper))
+}
+
+fn is_before(table: &Table, lower: Bound<&[u8]>) -> bool {
     let last: &[u8] = table.metadata.key_range.max();
     match lower {
-        Bound::Included(key) => last < &**key,
-        Bound::Excluded(key) => last <= &**key,
+        Bound::Included(key) => last < key,
+        Bound::Excluded(key) => last <= key,
         Bound::Unbounded => false,
     }
 }
 
-fn is_after(table: &Table, upper: &Bound<Bytes>) -> bool {
+fn is_after(table: &Table, upper: Bound<&[u8]>) -> bool {
     let first: &[u8] = table.metadata.key_range.min();
     match upper {
-        Bound::Included(key) => first > &**key,
-        Bound::Excluded(key) => first >= &**key,
+        Bound::Included(key) => first > key,
+        Bound::Excluded(key) => first >= key,
         Bound::Unbounded => false,
     }
 }

@@ -172,7 +172,7 @@ fn reads_and_writes_go_on_while_every_tree_is_locked_as_for_a_sync() {
     let engine = by_hand(directory.path());
     let _locks =
         Keyspace::ALL.map(|keyspace| engine.trees.tree(keyspace).get_version_history_lock());
-    let _flushing = engine.trees.flushing.lock();
+    let _flushing = engine.trees.flushing.write();
     assert_eq!(round_in(&engine), 2);
     write_round(&engine, 3);
     assert_eq!((round_in(&engine), engine.files().len()), (3, 8));
@@ -430,4 +430,69 @@ fn cold_items_and_held_scans_stay_out_of_the_cache() {
     assert_eq!(cached_bytes(), 0);
     assert!(engine.get(Keyspace::Items, &warm).unwrap().is_some());
     assert!(cached_bytes() > 0);
+}
+
+/// Returns 2 MiB of ascending rows whose keys begin with `prefix`.
+fn sorted_rows(prefix: &str, value: u8) -> Vec<(Bytes, Bytes)> {
+    (0..64).map(|row| (format!("{prefix}{row:02}").into(), vec![value; 32 << 10].into())).collect()
+}
+
+fn first_byte(engine: &LsmEngine, key: &str) -> Option<u8> {
+    engine.get(Keyspace::Items, key.as_bytes()).unwrap().map(|value| value[0])
+}
+
+#[test]
+fn ingested_rows_replace_older_writes_and_yield_to_later_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    let write = |put: &'static str, deleted: &'static str| {
+        let mut batch = WriteBatch::new();
+        batch.put(Keyspace::Items, put, vec![9]);
+        batch.delete(Keyspace::Items, deleted);
+        engine.write(batch).unwrap();
+    };
+    let ingest = |value| engine.try_ingest(Keyspace::Items, &sorted_rows("a", value)).unwrap();
+    let found =
+        |engine: &LsmEngine| ["a01", "a02", "a03", "a04"].map(|key| first_byte(engine, key));
+    assert!(ingest(1));
+    write("a01", "a02");
+    assert!(!ingest(2), "the memtable would hide two rows");
+    assert_eq!(found(&engine), [Some(9), None, Some(1), Some(1)]);
+    engine.persist().unwrap();
+    assert!(ingest(2));
+    assert_eq!(found(&open(copy_of(directory.path()).path())), [Some(2); 4], "after a crash");
+    write("a03", "a04");
+    engine.persist().unwrap();
+    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+    engine.trees.commit(&engine.core, None).unwrap();
+    assert_eq!(found(&engine), [Some(2), Some(2), Some(9), None]);
+}
+
+#[test]
+fn few_or_unsorted_rows_are_not_ingested() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, mut rows) = (open(directory.path()), sorted_rows("a", 1));
+    assert!(!engine.try_ingest(Keyspace::Items, &rows[..3]).unwrap());
+    rows.swap(7, 8);
+    assert!(!engine.try_ingest(Keyspace::Items, &rows).unwrap());
+    assert_eq!(first_byte(&engine, "a00"), None);
+}
+
+#[test]
+fn a_held_range_keeps_only_the_files_that_overlap_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = by_hand(directory.path());
+    for prefix in ["~a", "~b", "~c", "~d"] {
+        assert!(engine.try_ingest(Keyspace::Items, &sorted_rows(prefix, 1)).unwrap());
+    }
+    let held = engine.hold(Keyspace::Items, Included(b"~b63"), Excluded(b"~d00"));
+    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+    engine.trees.commit(&engine.core, None).unwrap();
+    let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
+    compact::free_tables(&engine.core);
+    assert_eq!(files(), 3, "the compaction's output, and those of b and c");
+    assert_eq!(held.map(Result::unwrap).count(), 65);
+    assert_eq!(files(), 3, "a reader removes no file");
+    compact::free_tables(&engine.core);
+    assert_eq!(files(), 1);
 }

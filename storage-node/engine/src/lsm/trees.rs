@@ -12,7 +12,7 @@ use lsm_tree::{
     AbstractTree as _, AnyTree, Cache, CompressionType, Config, DescriptorTable, SeqNo,
     SequenceNumberCounter, Table,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use super::cut;
 use super::pacer::Pacers;
@@ -41,8 +41,8 @@ pub(super) struct Trees {
     versions: SequenceNumberCounter,
     /// Numbers the flushes. All rows of a flush have the same sequence number.
     pub(super) flushes: SequenceNumberCounter,
-    /// Held during a whole flush, whose files belong to no version until it ends.
-    pub(super) flushing: Mutex<()>,
+    /// Shared during each flush and ingestion, whose files belong to no version until it ends.
+    pub(super) flushing: RwLock<()>,
     /// Held while the trees may disagree, and until the cut is recorded.
     pub(super) committing: Mutex<()>,
 }
@@ -210,7 +210,7 @@ impl Trees {
 
     /// Removes the output of a failed compaction, whose first file had at least the id `first`.
     pub(super) fn remove_orphans(&self, core: &Core, keyspace: Keyspace, first: u64) {
-        let _flushing = self.flushing.lock();
+        let _flushing = self.flushing.write();
         // Afterwards the published version is the only one that a start needs.
         if self.commit(core, None).is_err() {
             return;

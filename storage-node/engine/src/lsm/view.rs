@@ -4,12 +4,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::memtable::{Memtable, NEWEST};
 use super::tables::{Heat, Tables};
 use crate::each::Each;
 use crate::{
-    Direction, EngineError, EngineSnapshot, IsCold, Keyspace, ScanIterator, is_empty_range,
+    Direction, EngineError, EngineSnapshot, IsCold, KeyBounds, Keyspace, ScanIterator,
+    is_empty_range,
 };
 
 /// A key with its value, or with `None` for a tombstone.
@@ -26,6 +28,9 @@ pub(super) struct View {
     pub(super) sealed: Vec<Arc<Memtable>>,
     pub(super) tables: Each<Arc<Tables>>,
     pub(super) is_cold: Option<IsCold>,
+    /// The lists of tables that only readers still use, shared by all views. A reader must not be the last owner: removing a file
+    /// takes milliseconds.
+    pub(super) old_tables: Arc<Mutex<Vec<Arc<Tables>>>>,
 }
 
 impl View {
@@ -54,14 +59,13 @@ impl View {
         if is_cold { Heat::Cold } else { Heat::Warm }
     }
 
-    /// Returns this view for a reader that passes over the items once.
-    pub(super) fn all_cold(&self) -> Self {
-        Self { is_cold: Some(Arc::new(|_| true)), ..self.clone() }
-    }
-
     /// The state to which a crash would lead.
     pub(super) fn without_memtables(&self) -> Self {
-        Self { tables: self.tables.clone(), ..Self::default() }
+        Self {
+            tables: self.tables.clone(),
+            old_tables: Arc::clone(&self.old_tables),
+            ..Self::default()
+        }
     }
 
     /// The rows of the sealed memtables, with tombstones, in ascending order.
@@ -138,6 +142,14 @@ impl EngineSnapshot for Snapshot {
         direction: Direction,
     ) -> ScanIterator<'_> {
         self.rows(keyspace, lower, upper, direction)
+    }
+
+    fn narrow_items(&mut self, ranges: &[KeyBounds<'_>]) {
+        let view = Arc::make_mut(&mut self.view);
+        let items = view.tables.of_mut(Keyspace::Items);
+        *items = Arc::new(items.overlapping(ranges));
+        view.old_tables.lock().push(Arc::clone(items));
+        view.is_cold = Some(Arc::new(|_| true));
     }
 }
 

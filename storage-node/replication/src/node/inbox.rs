@@ -109,11 +109,10 @@ impl Inbox {
         match receiving.as_mut() {
             Some(current) if current.snapshot_id == snapshot_id && current.offset == offset => {
                 let taken = current.block(self.group, block);
-                let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
-                if taken.as_ref().is_err_and(is_full)
+                if taken.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData)
                     && let Some(broken_off) = receiving.take()
                 {
-                    // The node needs the room more than a part of a snapshot.
+                    // A failed sync may have lost earlier blocks, and a full disk needs the space.
                     self.directory.remove(&broken_off.name)?;
                 }
                 taken

@@ -371,6 +371,8 @@ impl Peer {
                 )
             })?;
             let Some(block) = block else { break };
+            // Sending counts as a part of the pause.
+            let next_read = Instant::now() + pause.min(BLOCK_PAUSE_MAX);
             let (offset, length) = (outgoing.offset, block.len() as u64);
             let flight = self.link.admit(|_| block.len()).await;
             let ask = Ask::SnapshotBlock { snapshot_id, offset, block };
@@ -387,8 +389,8 @@ impl Peer {
                 metrics.snapshots_sent.inc();
             }
             outbox.note(to, &outgoing);
-            if !pause.is_zero() {
-                tokio::time::sleep(pause.min(BLOCK_PAUSE_MAX)).await;
+            if Instant::now() < next_read {
+                tokio::time::sleep_until(next_read).await;
             }
         }
         let ask = Ask::SnapshotEnd { vote: wire_vote(vote), snapshot_id, length: outgoing.offset };

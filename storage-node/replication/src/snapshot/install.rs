@@ -4,19 +4,26 @@
 //! 1. The received file is whole and synced before this begins.
 //! 2. The node writes and persists a mark with the file's name and all ranges to delete. From here on it cannot lose the
 //!    snapshot: its log may go on behind it, and it counts as a member that has it.
-//! 3. It deletes the ranges and writes the snapshot's pairs, in batches.
+//! 3. It deletes the ranges and writes the snapshot's pairs. The engine ingests most items as table files.
 //! 4. It removes the mark and persists the engine, then removes the file.
 
 use std::io;
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use stator_engine::{Engine, Keyspace, WriteBatch};
 
-use super::{Block, SnapshotReader, is_snapshot_file, ranges_of, slice};
-use crate::GroupData;
+use super::{BLOCK_SIZE_BYTES, Block, SnapshotReader, is_snapshot_file, ranges_of, slice};
 use crate::directory::LogDirectory;
 use crate::ids::GroupId;
 use crate::state::rows::{AppliedState, Installing};
+use crate::{GroupData, OwnedRange};
+
+/// The bytes of items that the engine ingests as one file.
+const INGESTED_BYTES: usize = 8 << 20;
+/// The memory that a row takes meanwhile, beside its key and value.
+const ROW_BYTES: usize = size_of::<(Bytes, Bytes)>();
 
 /// Installs snapshots of one group.
 #[derive(Clone)]
@@ -34,7 +41,7 @@ impl Installer {
     /// Any error leaves the mark, and the next start goes on with the install.
     pub(crate) async fn install(&self, mark: &Installing) -> io::Result<()> {
         self.delete(&mark.ranges).await?;
-        self.write(&mark.file).await?;
+        self.write(mark).await?;
         self.finish(&mark.file)
     }
 
@@ -76,30 +83,63 @@ impl Installer {
         Ok((state, mark))
     }
 
-    async fn delete(&self, ranges: &[crate::OwnedRange]) -> io::Result<()> {
+    async fn delete(&self, ranges: &[OwnedRange]) -> io::Result<()> {
         for (keyspace, lower, upper) in ranges {
             let mut rows = self.engine.hold(*keyspace, slice(lower), slice(upper)).peekable();
             while rows.peek().is_some() {
                 let batch = WriteBatch::deleting(*keyspace, &mut rows).map_err(io::Error::other)?;
-                self.engine.write(batch).map_err(io::Error::other)?;
-                // Requests to other groups share this thread.
-                tokio::task::yield_now().await;
+                self.write_batch(batch).await?;
             }
         }
         Ok(())
     }
 
-    async fn write(&self, file: &str) -> io::Result<()> {
-        let mut reader = SnapshotReader::open(&*self.directory, file)?;
+    async fn write(&self, mark: &Installing) -> io::Result<()> {
+        let mut reader = SnapshotReader::open(&*self.directory, &mark.file)?;
+        let (mut items, mut size_bytes, mut range) = (Vec::new(), 0, None);
         while let Some(block) = reader.next()? {
             let Block::Pairs(pairs) = block else { continue };
             let mut batch = WriteBatch::new();
             for (keyspace, key, value) in pairs {
-                batch.put(keyspace, key, value);
+                // A gathered item keeps its whole block in memory, so all rows count.
+                size_bytes += key.len() + value.len() + ROW_BYTES;
+                if keyspace != Keyspace::Items {
+                    batch.put(keyspace, key, value);
+                    continue;
+                }
+                // A file that spans two ranges would overlap the items of other groups.
+                if size_bytes >= INGESTED_BYTES || !range.is_some_and(|range| has_item(range, &key))
+                {
+                    self.write_items(&std::mem::take(&mut items)).await?;
+                    (size_bytes, range) =
+                        (0, mark.ranges.iter().find(|range| has_item(range, &key)));
+                }
+                items.push((key, value));
             }
-            self.engine.write(batch).map_err(io::Error::other)?;
-            tokio::task::yield_now().await;
+            self.write_batch(batch).await?;
         }
+        self.write_items(&items).await
+    }
+
+    async fn write_items(&self, items: &[(Bytes, Bytes)]) -> io::Result<()> {
+        if self.engine.try_ingest(Keyspace::Items, items).map_err(io::Error::other)? {
+            return Ok(());
+        }
+        let size_bytes: usize = items.iter().map(|(key, value)| key.len() + value.len()).sum();
+        for chunk in items.chunks(1 + items.len() / (1 + size_bytes / BLOCK_SIZE_BYTES)) {
+            let mut batch = WriteBatch::new();
+            chunk.iter().cloned().for_each(|(key, value)| batch.put(Keyspace::Items, key, value));
+            self.write_batch(batch).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_batch(&self, batch: WriteBatch) -> io::Result<()> {
+        if !batch.is_empty() {
+            self.engine.write(batch).map_err(io::Error::other)?;
+        }
+        // Requests to other groups may share this thread, and the node may stop.
+        tokio::task::yield_now().await;
         Ok(())
     }
 
@@ -110,9 +150,17 @@ impl Installer {
         batch.delete(Keyspace::System, Installing::key(self.group));
         self.engine.write(batch).map_err(io::Error::other)?;
         self.engine.persist().map_err(io::Error::other)?;
+        let opened = self.directory.open(file)?;
         self.directory.remove(file)?;
-        self.directory.sync()
+        self.directory.sync()?;
+        opened.shrink_removed(&std::thread::sleep);
+        Ok(())
     }
+}
+
+fn has_item((keyspace, lower, upper): &OwnedRange, key: &[u8]) -> bool {
+    *keyspace == Keyspace::Items
+        && RangeBounds::<[u8]>::contains(&(slice(lower), slice(upper)), key)
 }
 
 /// Removes the files of all snapshots that this node has received for `group`.

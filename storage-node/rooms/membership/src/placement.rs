@@ -69,7 +69,11 @@ impl Membership {
             let Some(report) = report else { continue };
             if report.node.state == NodeState::Ready {
                 let disk = report.node.disk.unwrap_or_default();
-                let used_bytes = disk.size_bytes.saturating_sub(disk.free_bytes);
+                // Other files may share the disk. A replica arrives as a file, so it takes twice its size for a while.
+                let twice_the_engine =
+                    report.engine_bytes.map_or(u64::MAX, |bytes| bytes.saturating_mul(2));
+                let used_bytes =
+                    disk.size_bytes.saturating_sub(disk.free_bytes).min(twice_the_engine);
                 let node = ObservedNode {
                     has_room: !disk.is_short,
                     spare_bytes: disk.free_bytes.saturating_sub(disk.reserved_bytes),

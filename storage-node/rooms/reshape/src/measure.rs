@@ -9,7 +9,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::Measure;
 use stator_catalog::rows::{LayoutRow, PartitionRow};
 use stator_catalog::sizes::Size;
-use stator_engine::{Direction, EngineSnapshot, Keyspace};
+use stator_engine::{Budget, Direction, EngineSnapshot, Keyspace};
 use stator_formats::FormatLevel;
 use stator_group::leader::Leader;
 use stator_kit::task::boxed;
@@ -25,8 +25,9 @@ use super::Reshaper;
 /// Items and bytes that one step reads.
 const STEP_ITEMS: usize = 2_048;
 const STEP_BYTES: usize = 1024 * 1024;
-/// A pause lasts this many times as long as the work before it, so that counting takes a tenth of a core.
+/// A pause lasts this many times as long as the work before it, so that counting takes a tenth of a core, or half of one on an idle node.
 const PAUSE_PER_STEP: u32 = 9;
+const PAUSE_PER_STEP_IF_IDLE: u32 = 1;
 
 /// The work of counting since the last pause. Small partitions share one pause.
 #[derive(Debug, Default)]
@@ -36,11 +37,15 @@ pub struct Pace {
 }
 
 impl Pace {
-    pub(super) async fn after(&mut self, took: Duration, items: usize) {
+    pub(super) async fn after(&mut self, took: Duration, items: usize, budget: &Budget) {
         self.worked += took;
         self.items += items;
         if self.items >= STEP_ITEMS {
-            sleep(std::mem::take(self).worked.max(Duration::from_millis(1)) * PAUSE_PER_STEP).await;
+            let worked = std::mem::take(self).worked.max(Duration::from_millis(1));
+            let budgeted = budget.spend(worked, 0);
+            let factor = if budget.applies() { PAUSE_PER_STEP } else { PAUSE_PER_STEP_IF_IDLE };
+            // The scan holds files, so other work must not starve it.
+            sleep(budgeted.clamp(worked * factor, worked * factor * 2)).await;
         }
     }
 }
@@ -175,11 +180,11 @@ impl Reshaper {
             let Some(last) = last? else {
                 // Finding the range costs as much as reading some items.
                 let items = usize::try_from(size.items - before).unwrap_or(STEP_ITEMS) + 8;
-                pace.after(started.elapsed(), items).await;
+                pace.after(started.elapsed(), items, self.cluster.engine.budget()).await;
                 return Ok((size, samples));
             };
             range.0 = Bound::Excluded(last);
-            pace.after(started.elapsed(), STEP_ITEMS).await;
+            pace.after(started.elapsed(), STEP_ITEMS, self.cluster.engine.budget()).await;
         }
     }
 

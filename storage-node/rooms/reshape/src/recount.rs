@@ -12,7 +12,7 @@ use stator_group::guard::Known;
 use stator_group::leader::{Entry, Leader, Unconfirmed};
 use stator_group::tally::{Accuracy, Tally};
 use stator_replication::PartitionId;
-use stator_table::keys::StorageId;
+use stator_table::keys::{StorageId, borrowed};
 use stator_types::counter::Count;
 use tokio::time::Instant;
 
@@ -68,13 +68,16 @@ impl Reshaper {
         let (key, soon) = (id.0.to_be_bytes(), || Instant::now() + REQUEST_TIMEOUT);
         self.cluster.replication.enable_level_4();
         leader.local.settle_writes(soon()).await?;
-        let rows = self.cluster.engine.snapshot();
+        let mut rows = self.cluster.engine.snapshot();
         let (tally, mut changes) = (Tally::of(&*rows, id)?, Changes::default());
         let local_indexes = table.local_indexes.iter().filter(|_| owner == table.storage_id());
-        for storage_id in Vec::from_iter(local_indexes.map(|index| index.storage_id).chain([owner]))
-        {
-            let (size, samples) =
-                self.count_range(Some(&*rows), partition.stored_range(storage_id), pace).await?;
+        let counted = local_indexes.map(|index| index.storage_id).chain([owner]);
+        let ranges = Vec::from_iter(
+            counted.map(|storage_id| (storage_id, partition.stored_range(storage_id))),
+        );
+        rows.narrow_items(&Vec::from_iter(ranges.iter().map(|(_, range)| borrowed(range))));
+        for (storage_id, range) in ranges {
+            let (size, samples) = self.count_range(Some(&*rows), range, pace).await?;
             let found = Count { items: size.items.cast_signed(), bytes: size.bytes.cast_signed() };
             changes.tally(
                 id,

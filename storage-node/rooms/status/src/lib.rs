@@ -173,6 +173,7 @@ impl Status {
             voters: led.iter().map(|status| (status.id, ids(status))).collect(),
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
             holds: self.cluster.replication.held_groups(),
+            engine_bytes: self.cluster.engine.size_bytes(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
             steady_millis: self.cluster.steady_millis(),
             vitals: Some(self.health.vitals()),

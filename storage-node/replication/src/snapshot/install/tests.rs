@@ -5,7 +5,10 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
-use stator_engine::{Direction, EngineError, EngineSnapshot, MemoryEngine, ScanIterator};
+use stator_engine::{
+    Direction, DiskEngine, EngineError, EngineOptions, EngineSnapshot, Journal, MemoryEngine,
+    ScanIterator,
+};
 
 use super::*;
 use crate::OwnedRange;
@@ -69,7 +72,7 @@ impl Engine for Failing {
     }
 }
 
-fn fill(engine: &MemoryEngine, rows: std::ops::Range<u32>, value: u8, log_index: u64) {
+fn fill(engine: &dyn Engine, rows: std::ops::Range<u32>, value: u8, log_index: u64) {
     let mut batch = WriteBatch::new();
     for row in rows {
         batch.put(Keyspace::Items, format!("a{row:05}"), vec![value; 20_000]);
@@ -83,7 +86,7 @@ fn fill(engine: &MemoryEngine, rows: std::ops::Range<u32>, value: u8, log_index:
 
 type Contents = BTreeMap<(Keyspace, Bytes), Bytes>;
 
-fn contents(engine: &MemoryEngine) -> Contents {
+fn contents(engine: &dyn Engine) -> Contents {
     let mut all = Contents::new();
     for keyspace in Keyspace::ALL {
         let rows = engine.scan(keyspace, Bound::Unbounded, Bound::Unbounded, Direction::Forward);
@@ -127,12 +130,12 @@ fn an_interrupted_install_ends_in_the_old_state_or_the_new() {
     for budget in 0..18 {
         for surviving in 0..12 {
             let engine = Arc::new(MemoryEngine::crashable());
-            fill(&engine, 0..60, 1, 5);
+            fill(&*engine, 0..60, 1, 5);
             let mut foreign = WriteBatch::new();
             foreign.put(Keyspace::Items, "z", "another group's");
             engine.write(foreign).unwrap();
             engine.persist().unwrap();
-            let old = contents(&engine);
+            let old = contents(&*engine);
             let mut new = contents(&source);
             new.insert((Keyspace::Items, "z".into()), "another group's".into());
 
@@ -147,7 +150,7 @@ fn an_interrupted_install_ends_in_the_old_state_or_the_new() {
             let marked = Installing::read(&*engine.snapshot(), GROUP).unwrap().is_some();
             run(installer(engine.clone(), &disk).resume()).unwrap();
 
-            let found = contents(&engine);
+            let found = contents(&*engine);
             if installed.is_ok() || marked {
                 assert!(found == new, "budget {budget}, {surviving} survive: not the new state");
                 if marked { taken_up += 1 } else { finished += 1 }
@@ -181,4 +184,37 @@ fn a_damaged_or_foreign_snapshot_is_not_received() {
     let last = damaged.len() - 1;
     damaged[last] ^= 1;
     assert!(cut.block(GROUP, &damaged.into()).is_err());
+}
+
+#[test]
+fn an_install_on_disk_ingests_the_items_and_survives_a_crash_after_them() {
+    let source = MemoryEngine::new();
+    fill(&source, 40..1_000, 2, 9);
+    let (directory, disk) = (tempfile::tempdir().unwrap(), LossyDirectory::new());
+    let open = || {
+        let engine = DiskEngine::open(directory.path(), &EngineOptions::default(), Journal::Log);
+        installer(Arc::new(engine.unwrap()), &disk)
+    };
+    let first = open();
+    fill(&*first.engine, 0..60, 1, 5);
+    let (_, mark) = first.mark(&receive(&source, &disk)).unwrap();
+    run(first.delete(&mark.ranges)).unwrap();
+    run(first.write(&mark)).unwrap();
+    let items = |engine: &dyn Engine| {
+        Vec::from_iter(
+            contents(engine).into_iter().filter(|((keyspace, _), _)| *keyspace == Keyspace::Items),
+        )
+    };
+    assert!(items(&*first.engine) == items(&source));
+    drop(first);
+
+    let second = open();
+    let has = |key: &[u8]| second.engine.get(Keyspace::Items, key).unwrap().is_some();
+    assert!(
+        has(b"a00000") && has(b"a00999"),
+        "the crash undoes the deletions, but not the ingestion"
+    );
+    run(second.resume()).unwrap();
+    drop(second);
+    assert!(contents(&*open().engine) == contents(&source));
 }

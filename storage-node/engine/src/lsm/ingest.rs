@@ -1,0 +1,71 @@
+//! Writes sorted rows as a table of level 0, without a memtable.
+//!
+//! In a memtable, the rows of a snapshot would mix with those of other groups. All flushed tables would then overlap, and
+//! compactions would rewrite them again and again.
+
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lsm_tree::{AbstractTree as _, InternalValue, ValueType};
+
+use super::memtable::NEWEST;
+use super::state::{Core, Work};
+use super::trees::{Flushed, Trees};
+use super::view::View;
+use crate::each::Each;
+use crate::tree::pace::FREE_RUNS;
+use crate::tree::verify::error;
+use crate::{Direction, EngineError, Keyspace, check_key};
+
+/// Fewer bytes are not worth a file and its syncs.
+const SIZE_BYTES_MIN: usize = 1 << 20;
+/// One compaction takes all of level 0. Beyond this size the rows go through the memtable, which slows their writer down.
+const LEVEL_0_BYTES_MAX: u64 = 1 << 30;
+/// Level 0 also stays below `1 / FREE_SPACE_PARTS` of the free disk space, so that this compaction fits.
+const FREE_SPACE_PARTS: u64 = 16;
+
+/// See [`crate::Engine::try_ingest`].
+pub(super) fn try_ingest(
+    core: &Core,
+    trees: &Trees,
+    keyspace: Keyspace,
+    rows: &[(Bytes, Bytes)],
+) -> Result<bool, EngineError> {
+    core.check()?;
+    rows.iter().try_for_each(|(key, _)| check_key(key))?;
+    let free_bytes = trees.pacers(keyspace).free_bytes().unwrap_or_default();
+    if !can_take(&core.view(), keyspace, rows, free_bytes) {
+        return Ok(false);
+    }
+    let _flushing = trees.flushing.read();
+    let (number, mut pacer) = (trees.flushes.next(), trees.pacers(keyspace).begin(Work::Ingestion));
+    let values = rows.iter().map(|(key, value)| {
+        pacer.row(key.len() + value.len())?;
+        Ok(InternalValue::from_components(key.clone(), value.clone(), number, ValueType::Value))
+    });
+    let written = trees.tree(keyspace).flush_to_tables(values).map_err(error)?;
+    let mut tables = Each::default();
+    *tables.of_mut(keyspace) = written.map(|(tables, _)| tables).unwrap_or_default();
+    core.note_ingestion();
+    trees.commit(core, Some(Flushed { tables, memtables: 0 }))?;
+    Ok(true)
+}
+
+fn can_take(view: &View, keyspace: Keyspace, rows: &[(Bytes, Bytes)], free_bytes: u64) -> bool {
+    let [(first, _), .., (last, _)] = rows else { return false };
+    let (tables, range) =
+        (view.tables.of(keyspace), (Included(first.clone()), Included(last.clone())));
+    // An older row or tombstone in a memtable would hide the new row.
+    let overlaps = view.sealed.iter().chain([&view.active]).any(|memtable| {
+        Arc::clone(memtable)
+            .rows(keyspace, range.clone(), Direction::Forward, NEWEST)
+            .next()
+            .is_some()
+    });
+    !overlaps
+        && rows.is_sorted_by(|one, next| one.0 < next.0)
+        && rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() >= SIZE_BYTES_MIN
+        && tables.level_0_runs < FREE_RUNS
+        && tables.level_sizes.first() < Some(&LEVEL_0_BYTES_MAX.min(free_bytes / FREE_SPACE_PARTS))
+}
