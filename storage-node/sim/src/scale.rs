@@ -203,8 +203,9 @@ fn the_work_of_a_node_stays_bounded_through_a_doubling_and_the_loss_of_a_zone() 
     for figures in [doubling, loss] {
         assert!(figures.replica_rounds <= 12 && figures.partition_rounds <= 750);
         assert!(figures.copies_max <= 2 * COPIES_PER_NODE);
+        // A move logs four entries and occupies two groups, and the cluster has two groups for each node.
         assert!(
-            figures.entries_max <= 3 * state.nodes.len()
+            figures.entries_max <= 4 * state.nodes.len()
                 && figures.bytes_max <= 1_024 * state.nodes.len()
         );
     }
