@@ -30,7 +30,7 @@ const BLOCK_END: u8 = 3;
 /// Bytes of pairs after which a block is full. A block is one message, and the largest value has some 400 KB.
 const BLOCK_SIZE_BYTES: usize = 512 << 10;
 
-/// The bytes that a receiver writes between two syncs. One sync of the whole file would hold up the log's syncs for seconds.
+/// The bytes that a receiver writes between two syncs. One sync of the whole file would hold up the log's syncs.
 const SYNC_BYTES: u64 = 2 << 20;
 
 /// Length and checksum before each block.

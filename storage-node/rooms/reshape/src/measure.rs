@@ -25,7 +25,7 @@ use super::Reshaper;
 /// Items and bytes that one step reads.
 const STEP_ITEMS: usize = 2_048;
 const STEP_BYTES: usize = 1024 * 1024;
-/// A pause lasts this many times as long as the work before it, so that counting takes a tenth of a core, or half of one on an idle node.
+/// The shortest pause, as a multiple of the work before it. Counting takes at most a tenth of a core, or half on an idle node.
 const PAUSE_PER_STEP: u32 = 9;
 const PAUSE_PER_STEP_IF_IDLE: u32 = 1;
 
