@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::request::Builder;
 use http::{Request, Response};
-use serde::Deserialize;
+use serde_json::Value;
 use stator_kit::http::{ClientError, HttpClient};
 use stator_kit::sigv4::{SignError, Signer};
 use stator_kit::task::boxed;
@@ -50,24 +50,25 @@ pub async fn send(
 }
 
 /// The code and message of an error answer from any of the APIs, including codes that DynamoDB does not have.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct ErrorBody {
     /// The error code without its namespace. Empty for errors of the admin API that have only a message.
-    #[serde(rename = "__type")]
     pub code: String,
     /// The message. Empty if the answer has none.
-    #[serde(alias = "Message")]
     pub message: String,
 }
 
 impl ErrorBody {
     /// Parses JSON, or else the XML of IAM and STS. Any other body gives empty members.
     pub fn parse(body: &[u8]) -> Self {
-        let Self { code, message } = serde_json::from_slice(body).unwrap_or_else(|_| {
-            let text = |name| xml::text(&String::from_utf8_lossy(body), name).unwrap_or_default();
-            Self { code: text("Code"), message: text("Message") }
-        });
+        let json = serde_json::from_slice::<Value>(body);
+        let text = |name: &str| match &json {
+            Ok(json) => json.get(name)?.as_str().map(str::to_owned),
+            Err(_) => xml::text(&String::from_utf8_lossy(body), name),
+        };
+        // Some errors have the message under both names.
+        let [code, message] = [["__type", "Code"], ["message", "Message"]]
+            .map(|names| names.into_iter().find_map(text).unwrap_or_default());
         Self { code: code.rsplit('#').next().unwrap_or_default().to_owned(), message }
     }
 }
@@ -83,6 +84,7 @@ mod tests {
             assert_eq!(ErrorBody::parse(body.as_bytes()), expected);
         };
         check(r#"{"__type":"com.amazonaws#Busy","Message":"m"}"#, "Busy", "m");
+        check(r#"{"__type":"Denied","message":"m","Message":"m"}"#, "Denied", "m");
         check(r#"{"message":"m"}"#, "", "m");
         check("<Error><Code>Gone</Code><Message>&#39;&amp;lt;</Message></Error>", "Gone", "'&lt;");
         check("<html>", "", "");
