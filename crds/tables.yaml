@@ -687,6 +687,96 @@ spec:
                     description: Whether it is on.
                     type: boolean
                 type: object
+              vectorIndexes:
+                description: Vector indexes, matched by name. They need `PAY_PER_REQUEST`. The operator deletes an index that is removed from this list.
+                items:
+                  description: An index for similarity search.
+                  properties:
+                    dimensions:
+                      description: The length of every vector.
+                      format: int32
+                      maximum: 4096.0
+                      minimum: 1.0
+                      type: integer
+                    distanceFunction:
+                      description: '`COSINE`, `EUCLIDEAN` or `DOT_PRODUCT`.'
+                      enum:
+                      - COSINE
+                      - EUCLIDEAN
+                      - DOT_PRODUCT
+                      type: string
+                    indexName:
+                      description: Name of the index.
+                      maxLength: 255
+                      minLength: 3
+                      pattern: ^[a-zA-Z0-9_.-]+$
+                      type: string
+                    projection:
+                      description: The attributes that a search can return.
+                      properties:
+                        nonKeyAttributes:
+                          description: The attributes of `INCLUDE`.
+                          items:
+                            type: string
+                          maxItems: 100
+                          type: array
+                        projectionType:
+                          description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                          enum:
+                          - ALL
+                          - KEYS_ONLY
+                          - INCLUDE
+                          type: string
+                      type: object
+                    searchSchema:
+                      description: The attributes that a search condition can name. Each must be in `attributeDefinitions`.
+                      items:
+                        description: One attribute of a search schema.
+                        properties:
+                          attributeName:
+                            description: Name of the attribute.
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          searchSchemaElementType:
+                            description: '`HASH`, which every search must name, or `INLINE_FILTER`.'
+                            enum:
+                            - HASH
+                            - INLINE_FILTER
+                            type: string
+                        required:
+                        - attributeName
+                        - searchSchemaElementType
+                        type: object
+                      maxItems: 19
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-map-keys:
+                      - attributeName
+                      x-kubernetes-list-type: map
+                    vectorAttribute:
+                      description: The attribute that holds the vector, as a list of numbers. It is not in `attributeDefinitions`.
+                      properties:
+                        attributeName:
+                          description: Name of the attribute.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                      required:
+                      - attributeName
+                      type: object
+                  required:
+                  - dimensions
+                  - distanceFunction
+                  - indexName
+                  - projection
+                  - vectorAttribute
+                  type: object
+                maxItems: 5
+                type: array
+                x-kubernetes-list-map-keys:
+                - indexName
+                x-kubernetes-list-type: map
               warmThroughput:
                 description: Throughput that the table serves at once, before it has scaled up. It can only be raised.
                 properties:
@@ -724,7 +814,7 @@ spec:
               rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))'
             - fieldPath: .attributeDefinitions
               message: 'attributeDefinitions: only attributes that are part of the key schema of the table or of an index may be defined'
-              rule: self.attributeDefinitions.all(d, self.keySchema.exists(k, k.attributeName == d.attributeName) || (has(self.globalSecondaryIndexes) && self.globalSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))) || (has(self.localSecondaryIndexes) && self.localSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))))
+              rule: self.attributeDefinitions.all(d, self.keySchema.exists(k, k.attributeName == d.attributeName) || (has(self.globalSecondaryIndexes) && self.globalSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))) || (has(self.vectorIndexes) && self.vectorIndexes.exists(i, has(i.searchSchema))) || (has(self.localSecondaryIndexes) && self.localSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))))
             - fieldPath: .provisionedThroughput
               message: 'provisionedThroughput: required unless billingMode is PAY_PER_REQUEST (the default is PROVISIONED)'
               optionalOldSelf: true
@@ -741,6 +831,9 @@ spec:
             - fieldPath: .localSecondaryIndexes
               message: 'localSecondaryIndexes: the table needs a sort key (keyType RANGE)'
               rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2'
+            - fieldPath: .vectorIndexes
+              message: 'vectorIndexes: only with billingMode PAY_PER_REQUEST'
+              rule: '!has(self.vectorIndexes) || self.vectorIndexes.size() == 0 || !has(self.provisionedThroughput)'
           status:
             description: Observed state of the table.
             properties:

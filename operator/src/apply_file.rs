@@ -25,7 +25,7 @@ const PERIOD: Duration = Duration::from_millis(100);
 
 const API_VERSION: &str = "stator.dev/v1alpha1";
 const TOP_FIELDS: [&str; 5] = ["apiVersion", "kind", "metadata", "spec", "status"];
-const OTHER_KINDS: [&str; 10] = [
+const OTHER_KINDS: [&str; 11] = [
     "AccessKey",
     "Policy",
     "Role",
@@ -36,6 +36,7 @@ const OTHER_KINDS: [&str; 10] = [
     "ScheduledBackup",
     "Trigger",
     "Migration",
+    "RestGateway",
 ];
 
 /// Why a manifest could not be applied.
@@ -138,6 +139,7 @@ fn read(value: Value, say: &mut (dyn FnMut(String) + Send)) -> Result<Option<Tab
     if OTHER_KINDS.contains(&kind.as_str()) {
         let advice = match kind.as_str() {
             "Trigger" => "without Kubernetes, use `stator trigger run`",
+            "RestGateway" => "without Kubernetes, use `stator gateway`",
             "Migration" => "without Kubernetes, use `stator migrate run`",
             _ => "has no meaning without Kubernetes",
         };

@@ -20,6 +20,7 @@ mod replacement;
 mod replication;
 mod report;
 mod resize;
+pub mod rest_gateway;
 pub mod scheduled_backup;
 mod secrets;
 pub mod storage_cluster;
@@ -50,7 +51,8 @@ use crate::{
     apply::ConvergeError,
     client::watch_config,
     crd::{
-        Backup, DaxCluster, GlobalTable, Migration, ScheduledBackup, StorageCluster, Table, Trigger,
+        Backup, DaxCluster, GlobalTable, Migration, RestGateway, ScheduledBackup, StorageCluster,
+        Table, Trigger,
     },
     names::{PAUSED_ANNOTATION, SCHEDULE_LABEL},
     plan::{self, Health},
@@ -201,6 +203,7 @@ pub fn start(context: &Arc<Context>, tasks: &TaskOwner) {
     access::start(context, tasks);
     start_workers::<Trigger, _>(context, tasks, trigger::reconcile);
     start_workers::<Migration, _>(context, tasks, migration::reconcile);
+    start_workers::<RestGateway, _>(context, tasks, rest_gateway::reconcile);
 }
 
 /// Starts the controller of a kind with workers, once its CRD is installed.

@@ -9,6 +9,7 @@ pub mod dax_cluster;
 pub mod global_table;
 pub mod migration;
 pub mod replication;
+pub mod rest_gateway;
 pub mod scheduled_backup;
 pub mod security;
 pub mod storage_cluster;
@@ -17,6 +18,7 @@ pub mod table_scaling;
 mod table_status;
 pub mod trigger;
 pub mod trigger_target;
+pub mod vector_index;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt as _, ResourceExt as _};
@@ -26,6 +28,7 @@ pub use backup::Backup;
 pub use dax_cluster::{DaxCluster, DaxClusterSpec};
 pub use global_table::GlobalTable;
 pub use migration::Migration;
+pub use rest_gateway::RestGateway;
 pub use scheduled_backup::ScheduledBackup;
 pub use storage_cluster::{StorageCluster, StorageClusterSpec};
 pub use table::{Table, TableSpec};
@@ -92,6 +95,7 @@ fn definitions() -> Vec<CustomResourceDefinition> {
         GlobalTable::crd(),
         Migration::crd(),
         access::Policy::crd(),
+        RestGateway::crd(),
         access::Role::crd(),
         ScheduledBackup::crd(),
         StorageCluster::crd(),

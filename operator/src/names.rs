@@ -2,7 +2,9 @@
 
 use kube::core::ObjectMeta;
 
-use crate::crd::{DaxCluster, Migration, StorageCluster, Trigger, table::DEFAULT_STORAGE_CLUSTER};
+use crate::crd::{
+    DaxCluster, Migration, RestGateway, StorageCluster, Trigger, table::DEFAULT_STORAGE_CLUSTER,
+};
 
 /// The field manager of everything that the operator writes.
 pub const FIELD_MANAGER: &str = "stator-operator";
@@ -41,7 +43,7 @@ pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub const STORAGE_CONTAINER: &str = "storage-node";
 /// The container of the cache node in its pod.
 pub const CACHE_CONTAINER: &str = "dax-proxy";
-/// The container of the worker in a pod of a `Trigger` or `Migration`.
+/// The container of the worker in a pod of a `Trigger`, `Migration` or `RestGateway`.
 pub const WORKER_CONTAINER: &str = "worker";
 
 /// The table with the checkpoints and the status of all workers.
@@ -348,12 +350,12 @@ impl DaxNames {
     }
 }
 
-/// The names that belong to a `Trigger` or `Migration`.
+/// The names that belong to a `Trigger`, `Migration` or `RestGateway`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerNames {
-    /// `trigger` or `migration`.
+    /// `trigger`, `migration` or `gateway`.
     pub kind: &'static str,
-    /// The name of the `Trigger` or `Migration`.
+    /// The name of the `Trigger`, `Migration` or `RestGateway`.
     pub name: String,
     /// The namespace of the object and its workers.
     pub namespace: String,
@@ -368,6 +370,11 @@ impl WorkerNames {
     /// Returns the names for the worker of a `Migration`.
     pub fn of_migration(migration: &Migration) -> Self {
         Self::new("migration", &migration.metadata)
+    }
+
+    /// Returns the names for the pods of a `RestGateway`.
+    pub fn of_gateway(gateway: &RestGateway) -> Self {
+        Self::new("gateway", &gateway.metadata)
     }
 
     fn new(kind: &'static str, object: &ObjectMeta) -> Self {

@@ -87,8 +87,13 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node/replication", "engine kit rpc types");
     check("storage-node/table", "model types");
     check("storage-node/backup-files", "keys kit model object-store table types");
-    check("cli/consumer", "client kit model object-store");
-    check("cli/stator", "admin-api audit client console consumer exchange iam kit model policy");
+    check("cli/consumer", "client exchange kit model object-store parquet");
+    check("cli/gateway", "client exchange kit model");
+    check("cli/parquet", "exchange model");
+    check(
+        "cli/stator",
+        "admin-api audit client console consumer exchange gateway iam kit model parquet policy",
+    );
     check("dax-proxy", "access audit front iam kit lease model policy");
     check("operator", "admin-api client kit lease model schedule");
     check("tools/xtask", "");

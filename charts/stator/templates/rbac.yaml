@@ -13,7 +13,7 @@ metadata:
 rules:
   # The controllers watch these.
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations, restgateways]
     verbs: [get, list, watch]
   # The finalizer of a Table, and the spec of one that adopts a table.
   - apiGroups: [stator.dev]
@@ -36,7 +36,7 @@ rules:
     verbs: [create, patch, delete]
   # Owner references that block their owner's deletion, where the API server asks for this right.
   - apiGroups: [stator.dev]
-    resources: [storageclusters/finalizers, daxclusters/finalizers, accesskeys/finalizers, triggers/finalizers, migrations/finalizers]
+    resources: [storageclusters/finalizers, daxclusters/finalizers, accesskeys/finalizers, triggers/finalizers, migrations/finalizers, restgateways/finalizers]
     verbs: [update]
   # The clusters `default`, created for the first Table of a namespace, and those of a GlobalTable's local Regions.
   - apiGroups: [stator.dev]
@@ -56,6 +56,7 @@ rules:
       - accesskeys/status
       - triggers/status
       - migrations/status
+      - restgateways/status
     verbs: [patch]
   # The issuer and the public keys of service account tokens.
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
@@ -69,7 +70,7 @@ rules:
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
-  # The workers of Triggers and Migrations.
+  # The workers of Triggers, Migrations and RestGateways.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, list, watch, create, patch, delete]
@@ -204,7 +205,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, triggers, migrations]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, triggers, migrations, restgateways]
     verbs: [create, delete, deletecollection, patch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -218,7 +219,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [stator.dev]
-    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations]
+    resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations, restgateways]
     verbs: [get, list, watch]
 ---
 # As with Kubernetes' own Roles, `admin` may write these, and `edit` may not.

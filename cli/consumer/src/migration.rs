@@ -48,7 +48,7 @@ pub use self::entries::{
 use self::entries::{PLAN, PROGRESS, Plan, Stage};
 use self::lease::Lease;
 pub use self::metrics::Metrics;
-pub use self::pace::ReadRate;
+pub use self::pace::{Pacer, ReadRate};
 pub use self::progress::{Method, Phase, Progress};
 use self::table::{Table, describe};
 use self::writer::Writer;

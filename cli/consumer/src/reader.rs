@@ -161,6 +161,7 @@ pub struct Record {
 pub struct Shard {
     id: String,
     is_inherited: bool,
+    start: Start,
     progress: Progress,
     /// The mutex only makes the shard `Sync`.
     pages: Mutex<BoxStream<'static, Result<Vec<Record>>>>,
@@ -177,6 +178,18 @@ impl Shard {
     #[must_use]
     pub fn is_inherited(&self) -> bool {
         self.is_inherited
+    }
+
+    /// Returns a number that grows with each replay and each new stream. Within an epoch, the consumer gets every record after [`Self::start`].
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.progress.lease().epoch
+    }
+
+    /// Returns where the epoch begins.
+    #[must_use]
+    pub fn start(&self) -> Start {
+        self.start
     }
 
     /// The state of the last checkpoint.

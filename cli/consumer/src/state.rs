@@ -72,6 +72,11 @@ impl StateTable {
         }
     }
 
+    /// Returns the client of the endpoint that has the table.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Makes reads and writes wait some minutes for the renewal of an expired key.
     pub(crate) fn wait_for_key(&mut self) {
         self.waits_for_key = true;

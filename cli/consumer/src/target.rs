@@ -10,7 +10,9 @@ mod endpoint;
 mod files;
 mod function;
 mod kafka;
+mod parquet;
 mod secret;
+mod store;
 #[cfg(test)]
 mod testing;
 
@@ -25,7 +27,10 @@ use self::endpoint::Endpoint;
 use self::files::Files;
 use self::function::Function;
 use self::kafka::Kafka;
-use crate::reader::Record;
+use self::parquet::Parquet;
+pub use self::store::Store;
+use crate::reader::{Record, Shard};
+use crate::state::StateTable;
 
 /// Where the records come from.
 #[derive(Clone, Debug)]
@@ -46,6 +51,8 @@ pub struct Source {
 pub struct Batch<'a> {
     /// The shard that the records come from.
     pub shard_id: &'a str,
+    /// The [`Shard::epoch`] in which they were read.
+    pub epoch: u64,
     /// Empty in the final call of a tumbling window.
     pub records: &'a [Record],
     /// Lambda's event. Only [`TargetConfig::Http`] sends it.
@@ -90,6 +97,7 @@ enum Kind {
     CloudEvents(CloudEvents),
     Kafka(Kafka),
     Files(Files),
+    Parquet(Parquet),
 }
 
 impl Target {
@@ -116,6 +124,32 @@ impl Target {
         Ok(Self(kind))
     }
 
+    /// As [`Self::open`], for a target that keeps a copy of the table as Parquet files. It saves its progress in `state`.
+    ///
+    /// # Errors
+    /// The configuration cannot be used, or the table's stream has no new images.
+    pub async fn open_parquet(
+        config: &FilesConfig,
+        source: Source,
+        state: StateTable,
+        tasks: &TaskOwner,
+    ) -> Result<Self> {
+        Ok(Self(Kind::Parquet(
+            Parquet::open(config, source, state, tasks).await.context("Files target")?,
+        )))
+    }
+
+    /// Prepares the target for the records of `shard`. For Parquet files, that can include copying the table.
+    ///
+    /// # Errors
+    /// The store or the database fails. The next call continues.
+    pub async fn prepare(&self, shard: &Shard) -> Result<()> {
+        match &self.0 {
+            Kind::Parquet(files) => Box::pin(files.prepare(shard)).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the body of a function's answer. That of other targets is empty.
     ///
     /// # Errors
@@ -126,6 +160,9 @@ impl Target {
             Kind::CloudEvents(receiver) => receiver.deliver(batch.records).await?,
             Kind::Kafka(topic) => Box::pin(topic.deliver(batch.records)).await?,
             Kind::Files(files) => files.deliver(batch.shard_id, batch.records).await?,
+            Kind::Parquet(files) => Box::pin(files.deliver(&batch))
+                .await
+                .map_err(|error| Failure::Unavailable(format!("{error:#}")))?,
         }
         Ok(Bytes::new())
     }
@@ -140,7 +177,7 @@ impl Target {
         let outcome = match &self.0 {
             Kind::Http(function) => function.invoke(event).await.map(drop),
             Kind::CloudEvents(receiver) => receiver.deliver_empty_batch().await,
-            Kind::Kafka(_) | Kind::Files(_) => Ok(()),
+            Kind::Kafka(_) | Kind::Files(_) | Kind::Parquet(_) => Ok(()),
         };
         match outcome {
             Ok(()) | Err(Failure::Rejected(_)) => Ok(()),
@@ -172,6 +209,9 @@ impl Target {
             Kind::CloudEvents(receiver) => receiver.deliver_failure(shard_id, &message).await,
             Kind::Kafka(topic) => Box::pin(topic.deliver_failure(shard_id, message)).await,
             Kind::Files(files) => files.deliver_failure(shard_id, message).await,
+            Kind::Parquet(_) => {
+                Err(Failure::Unavailable("Parquet files take no failures".to_owned()))
+            }
         }
     }
 }

@@ -37,6 +37,7 @@ use self::settings::Rules;
 pub use self::settings::{Settings, parse_time, properties_of};
 use self::window::Window;
 use crate::reader::{DISCARDED, Processor, Record, Shard};
+use crate::state::StateTable;
 use crate::target::{Batch, Failure, Source, Target, Undelivered};
 
 /// The keys of a trigger's [`crate::reader::Status::counts`].
@@ -60,17 +61,30 @@ pub struct Trigger {
     clock: SharedClock,
 }
 
+/// Where the records of a job come from.
+#[derive(Clone, Copy)]
+struct ReadFrom<'a> {
+    shard_id: &'a str,
+    epoch: u64,
+}
+
 impl Trigger {
     /// # Errors
     /// The target or the failure destination cannot be opened.
     pub async fn open(
         settings: &Settings,
         source: Source,
+        state: &StateTable,
         clock: SharedClock,
         tasks: &TaskOwner,
     ) -> Result<Self> {
         let events = Events::new(&source, settings.function_name.as_deref());
-        let target = Box::pin(Target::open(&settings.target, source.clone(), tasks)).await;
+        let target = match settings.target.parquet() {
+            Some(config) => {
+                Box::pin(Target::open_parquet(config, source.clone(), state.clone(), tasks)).await
+            }
+            None => Box::pin(Target::open(&settings.target, source.clone(), tasks)).await,
+        };
         let target = target.context("cannot open the target")?;
         let on_failure = match &settings.on_failure {
             Some(config) => {
@@ -109,18 +123,18 @@ impl Trigger {
         Ok(self.filter.matches(&json.with_context(|| format!("cannot read the record {number}"))?))
     }
 
-    async fn perform(&self, shard_id: &str, job: Job) -> (Job, Outcome) {
+    async fn perform(&self, from: ReadFrom<'_>, job: Job) -> (Job, Outcome) {
+        let shard_id = from.shard_id;
         let outcome = match &job.work {
             Work::Deliver { part, window, probes: 0 } => {
-                self.deliver_records(shard_id, &part.records, window.as_ref()).await
+                self.deliver_records(from, &part.records, window.as_ref()).await
             }
             Work::Deliver { part, window, probes } => {
-                Box::pin(self.deliver_probed(shard_id, &part.records, window.as_ref(), *probes))
-                    .await
+                Box::pin(self.deliver_probed(from, &part.records, window.as_ref(), *probes)).await
             }
             Work::Close(window) => {
                 let event = self.events.in_window(shard_id, &[], window, true);
-                self.deliver(shard_id, &[], event, Expected::default()).await
+                self.deliver(from, &[], event, Expected::default()).await
             }
             Work::GiveUp { part, condition } => self.give_up(shard_id, part, *condition).await,
         };
@@ -145,40 +159,41 @@ impl Trigger {
 
     async fn deliver_probed(
         &self,
-        shard_id: &str,
+        from: ReadFrom<'_>,
         records: &[Record],
         window: Option<&Window>,
         probes: u64,
     ) -> Outcome {
         let _turn = self.probing.acquire().await;
-        let empty = Bytes::from(self.event(shard_id, &[], window));
+        let empty = Bytes::from(self.event(from.shard_id, &[], window));
         for _ in 0..probes {
             if let Err(message) = Box::pin(self.target.probe(empty.clone())).await {
                 return Outcome::Failed(Failure::Unavailable(message));
             }
         }
-        self.deliver_records(shard_id, records, window).await
+        self.deliver_records(from, records, window).await
     }
 
     async fn deliver_records(
         &self,
-        shard_id: &str,
+        from: ReadFrom<'_>,
         records: &[Record],
         window: Option<&Window>,
     ) -> Outcome {
         let expected =
             Expected { item_failures: self.rules.reports_item_failures, state: window.is_some() };
-        self.deliver(shard_id, records, self.event(shard_id, records, window), expected).await
+        self.deliver(from, records, self.event(from.shard_id, records, window), expected).await
     }
 
     async fn deliver(
         &self,
-        shard_id: &str,
+        from: ReadFrom<'_>,
         records: &[Record],
         event: String,
         expected: Expected,
     ) -> Outcome {
-        let batch = Batch { shard_id, records, event: Bytes::from(event) };
+        let ReadFrom { shard_id, epoch } = from;
+        let batch = Batch { shard_id, epoch, records, event: Bytes::from(event) };
         match Box::pin(self.target.deliver(batch)).await {
             Ok(body) => {
                 if !self.rules.reports_item_failures && answer::lists_failures(&body) {
@@ -222,7 +237,9 @@ impl Trigger {
 
 impl Processor for Trigger {
     async fn process(&self, shard: &mut Shard) -> Result<()> {
+        self.target.prepare(shard).await?;
         let (id, progress, began) = (shard.id().to_owned(), shard.progress(), Instant::now());
+        let from = ReadFrom { shard_id: &id, epoch: shard.epoch() };
         let now = || Now { elapsed: began.elapsed(), time: self.time() };
         let mut schedule = Schedule::new(self.rules, shard.saved_state())?;
         let mut calls = FuturesUnordered::new();
@@ -250,7 +267,7 @@ impl Processor for Trigger {
             }
             let (jobs, wake) = schedule.poll(now());
             for job in jobs {
-                calls.push(self.perform(&id, job));
+                calls.push(self.perform(from, job));
             }
             tokio::select! {
                 biased;

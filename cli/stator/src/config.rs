@@ -5,6 +5,7 @@ mod backups;
 mod cluster;
 mod connection;
 mod figures;
+mod gateway;
 mod items;
 mod maintenance;
 mod migrate;
@@ -29,9 +30,10 @@ pub use self::cluster::{
 };
 pub use self::connection::{Connection, Invocation, KubernetesOptions};
 pub use self::figures::{TopOptions, UsageOptions};
+pub use self::gateway::GatewayOptions;
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
-    SortKeyOptions, SqlOptions, UpdateOptions,
+    SearchOptions, SortKeyOptions, SqlOptions, UpdateOptions,
 };
 pub use self::maintenance::{BackupStoreCommand, MaintenanceCommand};
 pub use self::migrate::{
@@ -42,7 +44,7 @@ pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion}
 pub use self::security::{AuditCommand, KeysCommand, VerifyOptions};
 pub use self::tables::{
     Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, Switch,
-    TableSettingsOptions, UpdateTableOptions,
+    TableSettingsOptions, UpdateTableOptions, VectorIndexArgument,
 };
 pub use self::trigger::{TriggerCommand, TriggerName, TriggerRunOptions, TriggerSettingsOptions};
 
@@ -94,6 +96,8 @@ pub enum Command {
     Query(QueryOptions),
     /// Scan a table or an index.
     Scan(ScanOptions),
+    /// Print the items whose vectors are most similar to a given one.
+    Search(SearchOptions),
     /// Run a PartiQL statement, or several as one transaction.
     #[command(visible_alias = "partiql")]
     Sql(SqlOptions),
@@ -112,7 +116,7 @@ pub enum Command {
     Report(ReportOptions),
     /// Estimate capacity units and nodes from item sizes and request rates.
     Plan(PlanOptions),
-    /// Import files into a table: CSV, DynamoDB JSON, JSON or Ion, plain or compressed.
+    /// Import files into a table: CSV, DynamoDB JSON, JSON, Ion or Parquet, plain or compressed.
     Import(ImportOptions),
     /// Export a table to a file.
     Export(ExportOptions),
@@ -132,6 +136,8 @@ pub enum Command {
     /// Deliver the changes of a table to a handler, to Kafka or to files.
     #[command(subcommand)]
     Trigger(TriggerCommand),
+    /// Serve tables as REST routes, to callers with a bearer token.
+    Gateway(GatewayOptions),
     /// Pair this cluster with those of other Regions.
     #[command(subcommand)]
     Peer(PeerCommand),
@@ -238,12 +244,13 @@ impl ImportOptions {
 #[derive(Debug, Args)]
 pub struct ExportOptions {
     /// The table.
-    #[arg(value_name = "TABLE", required_unless_present = "table")]
+    #[arg(value_name = "TABLE", required_unless_present_any = ["table", "from"])]
     pub name: Option<String>,
     /// The table, in place of the argument.
     #[arg(long, short, conflicts_with = "name")]
     pub table: Option<String>,
     /// The file. It must not exist, unless `--force` is given. Default: standard output. A name that ends with `.gz` is compressed.
+    /// For Parquet it can also be the URL of a folder, such as s3://lake/orders.
     #[arg(long, short)]
     pub out: Option<PathBuf>,
     /// Replace the file if it exists.
@@ -258,6 +265,21 @@ pub struct ExportOptions {
     /// Use strongly consistent reads, which cost twice as much capacity.
     #[arg(long)]
     pub consistent: bool,
+    /// Use at most this share of the table's read capacity. Default: no limit.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub capacity_percent: Option<u8>,
+    /// Read a finished full export instead of a table: s3://BUCKET/PREFIX/AWSDynamoDB/EXPORT_ID, or a local copy of that folder.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["name", "table", "consistent", "capacity_percent"])]
+    pub from: Option<String>,
+    /// The types of Parquet columns: string, integer, decimal:SCALE, double, boolean, binary or json. The others are inferred.
+    #[arg(long, value_name = "NAME=TYPE", value_delimiter = ',', value_parser = parquet_type)]
+    pub types: Vec<(String, stator_parquet::ColumnType)>,
+    /// The endpoint of the object store, unless it is the cloud's own. Default for S3: AWS_ENDPOINT_URL_S3.
+    #[arg(long, value_name = "URL")]
+    pub store_endpoint: Option<String>,
+    /// A folder with the object store's credentials, one file for each, and optionally ca.crt. Default: static keys in the environment.
+    #[arg(long, value_name = "FOLDER")]
+    pub store_credentials: Option<PathBuf>,
 }
 
 /// The flags of `stator recover`.
@@ -286,6 +308,8 @@ pub enum FileFormat {
     Spreadsheet,
     /// Amazon Ion in its text form.
     Ion,
+    /// Typed columns for query engines. It keeps all types.
+    Parquet,
 }
 
 impl FileFormat {
@@ -297,6 +321,7 @@ impl FileFormat {
         match name.rsplit_once('.')?.1 {
             "csv" | "tsv" | "tab" => Some(Self::Csv),
             "ion" => Some(Self::Ion),
+            "parquet" | "pq" => Some(Self::Parquet),
             "json" | "jsonl" | "ndjson" => Some(Self::DynamodbJson),
             _ => None,
         }
@@ -313,6 +338,12 @@ fn time(text: &str) -> Result<f64, String> {
 
 fn column_type(text: &str) -> Result<(String, ColumnType), &'static str> {
     let (name, column_type) = text.rsplit_once('=').ok_or("write NAME=TYPE, such as total=N")?;
+    Ok((name.trim().to_owned(), column_type.trim().parse()?))
+}
+
+fn parquet_type(text: &str) -> Result<(String, stator_parquet::ColumnType), &'static str> {
+    let (name, column_type) =
+        text.rsplit_once('=').ok_or("write NAME=TYPE, such as total=decimal:2")?;
     Ok((name.trim().to_owned(), column_type.trim().parse()?))
 }
 

@@ -1,81 +1,117 @@
-//! `stator export`: the items of a table into a file.
+//! `stator export`: the items of a table, or of a finished export, into files.
 //!
-//! Several parts of the table are read at the same time. One thread writes the file ([`mod@file`]), which appears under its name when
-//! it is whole.
+//! A source ([`scan`] or [`finished`]) sends pages of items to one thread, which writes them ([`mod@file`] or [`parquet`]). A file appears
+//! under its name when it is whole.
 
 mod file;
+mod finished;
+mod parquet;
+mod scan;
+mod spool;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
-use futures::future::try_join_all;
-use serde::Deserialize;
-use serde_json::json;
-use serde_json::value::RawValue;
-use stator_client::Client;
-use stator_kit::task::TaskOwner;
+use anyhow::{Context as _, Result, ensure};
+use stator_client::Patience;
+use stator_consumer::target::{FilesConfig, Store};
+use stator_kit::task::{TaskOwner, blocking};
+use stator_model::{Item, KeySchema};
 use tokio::sync::mpsc;
 
 use self::file::ItemFile;
+use self::finished::FinishedExport;
+use self::parquet::ParquetFiles;
 use crate::config::{ExportOptions, FileFormat};
 use crate::destination::Destination;
 use crate::output::{counted, say};
 use crate::progress;
 use crate::table::Table;
+use crate::target::Target;
 
-/// Pages that wait for the file. One has a megabyte.
-const WAITING_MAX: usize = 8;
+/// Pages that wait for the file. One has a megabyte of items, which take several in memory.
+const WAITING_MAX: usize = 2;
 
-/// The part of Scan's answer that is used here.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Page {
-    items: Box<RawValue>,
-    #[serde(default)]
-    last_evaluated_key: Option<Box<RawValue>>,
+type Pages = mpsc::Sender<Vec<Item>>;
+
+/// What is known of the items before they are read.
+struct Subject<'a> {
+    table: &'a str,
+    keys: Option<&'a KeySchema>,
+    item_count: u64,
 }
 
-/// Exports the table. Changes that are made meanwhile may be in the file or not.
-///
-/// # Errors
-/// The table cannot be read, or the file cannot be written. There is no file then.
-pub async fn run(
-    client: Arc<Client>,
-    options: ExportOptions,
+enum Output {
+    Lines(ItemFile),
+    Parquet(ParquetFiles),
+}
+
+/// Exports the items. Changes that are made meanwhile may be in the file or not.
+pub(crate) async fn run(target: &Target, options: &ExportOptions) -> Result<ExitCode> {
+    let tasks = &target.tasks;
+    if let Some(url) = &options.from {
+        let export = FinishedExport::open(url, options, tasks).await?;
+        return write(export.subject(), |pages| export.read(pages), options, tasks).await;
+    }
+    let mut link = Box::pin(target.link(Patience::Long)).await?;
+    let work = async {
+        let table =
+            options.name.as_ref().or(options.table.as_ref()).context("no table is named")?;
+        let described = Table::describe_if_allowed(&link.api, table).await?;
+        let (keys, item_count) =
+            described.as_ref().map(|it| (&it.keys.key_schema, it.item_count)).unzip();
+        let subject = Subject { table, keys, item_count: item_count.unwrap_or(0) };
+        write(subject, |pages| scan::read(&link.api, table, options, pages), options, tasks).await
+    };
+    link.route.as_long_as_open(Box::pin(work)).await
+}
+
+async fn write<F: Future<Output = Result<()>>>(
+    subject: Subject<'_>,
+    read: impl FnOnce(Pages) -> F,
+    options: &ExportOptions,
     tasks: &TaskOwner,
 ) -> Result<ExitCode> {
-    let ExportOptions { name, table, out, force, format, segments, consistent } = options;
-    let table = name.or(table).context("no table is named")?;
-    let described = Table::describe_if_allowed(&client, &table).await?;
-    let name = out.as_ref().map(|path| path.display().to_string());
-    let format = format.or_else(|| FileFormat::of_name(&name?)).unwrap_or(FileFormat::DynamodbJson);
-    let destination = Destination::open(out, force)?;
-    let keys = described.as_ref().map(|table| &table.keys.key_schema);
-    let file = ItemFile::new(destination, format, keys)?;
-    let bar = progress::items(described.map_or(0, |table| table.item_count));
-    let (sender, pages) = mpsc::channel(WAITING_MAX);
+    let name = options.out.as_ref().map(|path| path.display().to_string()).unwrap_or_default();
+    let url = name.contains("://").then_some(name.as_str());
+    let format =
+        options.format.or_else(|| FileFormat::of_name(&name)).unwrap_or(FileFormat::DynamodbJson);
+    let mut output = if format == FileFormat::Parquet {
+        Output::Parquet(ParquetFiles::open(&subject, url, options, tasks).await?)
+    } else {
+        ensure!(
+            url.is_none() && options.types.is_empty(),
+            "--types, and a URL in --out, need --format parquet"
+        );
+        Output::Lines(ItemFile::new(
+            Destination::open(options.out.clone(), options.force)?,
+            format,
+            subject.keys,
+        )?)
+    };
+    let (bar, (sender, mut pages)) =
+        (progress::items(subject.item_count), mpsc::channel::<Vec<Item>>(WAITING_MAX));
     let shown = bar.clone();
-    let written = tasks.spawn_blocking("write file", move || file.write(pages, &shown));
-    let scans = (0..segments).map(|segment| {
-        let scan = Scan {
-            client: Arc::clone(&client),
-            table: table.clone(),
-            segment,
-            segments,
-            consistent,
-        };
-        scan.run(sender.clone())
+    let written = tasks.spawn_blocking("write file", move || {
+        while let Some(items) = blocking::recv(&mut pages) {
+            items.iter().try_for_each(|item| match &mut output {
+                Output::Lines(file) => file.write(item),
+                Output::Parquet(files) => files.add(item),
+            })?;
+            shown.inc(items.len() as u64);
+        }
+        anyhow::Ok(output)
     });
-    let scans = try_join_all(scans);
-    drop(sender);
-    // If the file fails, the scans end because nobody takes their pages, and its reason counts.
-    let scanned = scans.await;
+    // If the file fails, the source ends because nobody takes its pages, and the file's reason counts.
+    let outcome = read(sender).await;
     let written = written.await.context("the file was not written completely")?;
+    let items = bar.position();
     bar.finish_and_clear();
-    let finished = written?;
-    scanned?;
-    let items = finished.publish()?;
+    let output = written?;
+    outcome?;
+    match output {
+        Output::Lines(file) => blocking::spawn(|| file.finish()).await??.publish()?,
+        Output::Parquet(files) => files.publish().await?,
+    }
     say(&format!("{} exported", counted(items, "item")));
     if matches!(format, FileFormat::Csv | FileFormat::Spreadsheet) {
         say(
@@ -85,46 +121,19 @@ pub async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads one part of the table.
-struct Scan {
-    client: Arc<Client>,
-    table: String,
-    segment: u16,
-    segments: u16,
-    consistent: bool,
-}
-
-impl Scan {
-    async fn run(self, pages: mpsc::Sender<Box<RawValue>>) -> Result<()> {
-        let mut after = None;
-        loop {
-            let answer = self.client.call("Scan", self.request(after.as_deref())).await?;
-            let page: Page =
-                serde_json::from_slice(&answer).context("the answer to Scan cannot be read")?;
-            if pages.send(page.items).await.is_err() {
-                return Ok(());
-            }
-            after = page.last_evaluated_key;
-            if after.is_none() {
-                return Ok(());
-            }
+async fn open_store(url: &str, options: &ExportOptions, tasks: &TaskOwner) -> Result<Store> {
+    let config = match url.starts_with("file://") {
+        true => FilesConfig::new(url, None, None),
+        false => {
+            FilesConfig::new(url, options.store_endpoint.clone(), options.store_credentials.clone())
         }
-    }
-
-    fn request(&self, after: Option<&RawValue>) -> Vec<u8> {
-        let mut request = json!({
-            "TableName": self.table,
-            "Segment": self.segment,
-            "TotalSegments": self.segments,
-            "ConsistentRead": self.consistent,
-        })
-        .to_string();
-        if let Some(after) = after {
-            request.pop();
-            request.push_str(",\"ExclusiveStartKey\":");
-            request.push_str(after.get());
-            request.push('}');
-        }
-        request.into_bytes()
-    }
+    };
+    // The store's messages name the settings of a trigger.
+    Store::open(&config, tasks).await.map_err(|error| {
+        anyhow::anyhow!(
+            format!("{error:#}")
+                .replace("CredentialsDir", "--store-credentials")
+                .replace("Url", "the URL")
+        )
+    })
 }

@@ -49,8 +49,8 @@ pub fn run(cli: Cli, invocation: Invocation) -> ExitCode {
 }
 
 async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
-    // A worker handles signals itself, to save its checkpoints.
-    if matches!(cli.command, Command::Trigger(TriggerCommand::Run(_))) {
+    // A worker handles signals itself, to save its checkpoints. So does a gateway, to finish its requests.
+    if matches!(cli.command, Command::Trigger(TriggerCommand::Run(_)) | Command::Gateway(_)) {
         return Box::pin(command(cli, invocation)).await;
     }
     let mut signals = Signals::install()?;
@@ -137,11 +137,9 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             let work = import::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
-        Command::Export(options) => {
-            let mut link = link(Patience::Long).await?;
-            let work = export::run(Arc::clone(&link.api), options, &tasks);
-            link.route.as_long_as_open(work).await
-        }
+        Command::Export(options) => Box::pin(export::run(&target, &options)).await,
+        Command::Gateway(options) => Box::pin(crate::gateway::run(&target, options)).await,
+        Command::Search(options) => items::search(&target, options).await,
         Command::Trigger(command) => Box::pin(trigger::run(&target, command)).await,
         Command::Migrate(command) => Box::pin(migrate::manage(&target, command)).await,
         Command::Peer(command) => {

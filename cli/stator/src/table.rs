@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use stator_client::{CallError, Client};
 use stator_exchange::TableKeys;
 use stator_model::operations::job_errors::RESTORE_FAILURE_SEPARATOR;
+use stator_model::table::VectorIndexDescription;
 use stator_model::table::{AttributeDefinition, KeySchemaElement, KeyType};
 use stator_model::{ErrorCode, KeyAttribute};
 
@@ -36,6 +37,7 @@ pub(crate) struct Description {
     pub(crate) table_size_bytes: u64,
     pub(crate) global_secondary_indexes: Vec<Index>,
     pub(crate) local_secondary_indexes: Vec<Index>,
+    pub(crate) vector_indexes: Vec<VectorIndexDescription>,
     replicas: Vec<Value>,
 }
 
@@ -85,12 +87,19 @@ impl Table {
         }
     }
 
+    pub(crate) fn vector_indexes(&self) -> Vec<&str> {
+        self.description.vector_indexes.iter().map(|it| it.index.index_name.as_str()).collect()
+    }
+
     /// The key of the table, or of one of its indexes.
     pub(crate) fn key(&self, index: Option<&str>) -> Result<Key> {
         let description = &self.description;
         let Some(name) = index else { return Ok(description.key(&description.key_schema)) };
         if let Some(index) = description.indexes().find(|index| index.index_name == name) {
             return Ok(description.key(&index.key_schema));
+        }
+        if self.vector_indexes().contains(&name) {
+            bail!("{name} is a vector index: use the command `search`");
         }
         let names: Vec<&str> = description.indexes().map(|index| &*index.index_name).collect();
         let others = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

@@ -10,6 +10,7 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use stator_client::Client;
 use stator_model::ErrorCode;
+use stator_model::table::{SearchSchemaElementType, VectorIndexDescription};
 
 pub(crate) use self::change::{create, delete, update, wait_until_active};
 use crate::config::{Capacity, Output, TablesOptions};
@@ -78,7 +79,7 @@ fn row(described: &Value) -> Result<Vec<String>> {
         table.table_name.clone(),
         table.table_status.clone(),
         table.key(&table.key_schema).shown(),
-        table.indexes().count().to_string(),
+        (table.indexes().count() + table.vector_indexes.len()).to_string(),
         table.item_count.to_string(),
         size(table.table_size_bytes),
         capacity(described),
@@ -130,12 +131,40 @@ fn details(described: &Value, expiry: Option<&Value>, backups: Option<&Value>) -
     };
     let global = table.global_secondary_indexes.iter().map(|index| index_row(index, "global"));
     let local = table.local_secondary_indexes.iter().map(|index| index_row(index, "local"));
-    let indexes: Vec<_> = global.chain(local).collect();
+    let indexes: Vec<_> =
+        global.chain(local).chain(table.vector_indexes.iter().map(vector_row)).collect();
     if indexes.is_empty() {
         return Ok(facts);
     }
     let heading = ["INDEX", "KIND", "STATUS", "KEY", "PROJECTION", "ITEMS"];
     Ok(format!("{facts}\n{}", grid(&heading, indexes)))
+}
+
+fn vector_row(
+    VectorIndexDescription { index, index_status, item_count, .. }: &VectorIndexDescription,
+) -> [String; 6] {
+    let word = |value: &Value| {
+        value.get("ProjectionType").unwrap_or(value).as_str().unwrap_or_default().to_owned()
+    };
+    let mut key = format!(
+        "{} ({}, {})",
+        index.vector_attribute.attribute_name,
+        index.dimensions,
+        word(&json!(index.distance_function))
+    );
+    for element in &index.search_schema {
+        let is_hash = element.search_schema_element_type == SearchSchemaElementType::Hash;
+        key +=
+            &format!(", {} ({})", element.attribute_name, if is_hash { "hash" } else { "filter" });
+    }
+    [
+        index.index_name.clone(),
+        "vector".to_owned(),
+        word(&json!(index_status)),
+        key,
+        word(&json!(index.projection)),
+        item_count.to_string(),
+    ]
 }
 
 fn recovery(backups: &Value) -> Option<String> {

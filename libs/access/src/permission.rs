@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::slice;
 
+use stator_model::operations::SearchVectorsRequest;
 use stator_model::operations::{
     BatchGetTable, BatchWriteItemRequest, DeleteItemRequest, FilterAndProjection, GetItemRequest,
     ItemProjection, PageOptions, PutItemRequest, QueryRequest, ReturnConsumedCapacity,
@@ -204,6 +205,17 @@ impl NeedsPermission for ScanRequest {
         let facts = Facts::page(Items::Scan(self), is_projected(&self.selection), &self.options);
         let index = self.options.index_name.as_deref();
         once(Permission { index, ..on_table(Operation::Scan, &self.table_name, facts) })
+    }
+}
+
+/// As in DynamoDB, a search has no fine-grained condition keys.
+impl NeedsPermission for SearchVectorsRequest {
+    fn permissions(&self) -> impl Iterator<Item = Permission<'_>> {
+        let index = Some(self.index_name.as_str());
+        once(Permission {
+            index,
+            ..on_table(Operation::SearchVectors, &self.table_name, Facts::default())
+        })
     }
 }
 

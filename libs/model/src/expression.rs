@@ -26,6 +26,7 @@ mod key_condition;
 mod path;
 mod path_tree;
 mod projection;
+mod search_condition;
 mod update;
 
 pub(crate) mod fuzzing;
@@ -47,6 +48,7 @@ pub use self::{
     path::{DocumentPath, PathElement},
     projection::ProjectionExpression,
     reserved::is_reserved_word,
+    search_condition::{FilterValue, SearchCondition, SearchFilter},
     update::{UpdateExpression, UpdateOutcome},
 };
 
@@ -76,6 +78,8 @@ pub enum ExpressionKind {
     Projection,
     /// `UpdateExpression` of UpdateItem.
     Update,
+    /// The condition of SearchVectors.
+    SearchCondition,
 }
 
 impl ExpressionKind {
@@ -87,6 +91,7 @@ impl ExpressionKind {
             Self::KeyCondition => "KeyConditionExpression",
             Self::Projection => "ProjectionExpression",
             Self::Update => "UpdateExpression",
+            Self::SearchCondition => "SearchConditionExpression",
         }
     }
 }

@@ -84,6 +84,20 @@ pub const ON_DEMAND_READ_UNITS_INITIAL: i64 = 12_000;
 pub const ON_DEMAND_WRITE_UNITS_INITIAL: i64 = 4_000;
 /// Local secondary indexes of one table.
 pub const LOCAL_INDEXES_MAX: usize = 5;
+/// Vector indexes of one table.
+pub const VECTOR_INDEXES_MAX: usize = 5;
+/// Dimensions of a vector.
+pub const VECTOR_DIMENSIONS_MAX: u16 = 4_096;
+/// `INLINE_FILTER` attributes of one vector index.
+pub const INLINE_FILTERS_MAX: usize = 18;
+/// Conditions in a `SearchConditionExpression`.
+pub const SEARCH_CONDITIONS_MAX: usize = 50;
+/// Results of one search.
+pub const TOP_K_MAX: usize = 100;
+/// Size of the items that one search returns.
+pub const SEARCH_RESULTS_BYTES_MAX: usize = 16 << 20;
+/// The least that a search, or a write to a vector index, is metered for.
+pub const VECTOR_REQUEST_BYTES_MIN: usize = 1_024;
 /// Global secondary indexes of one table, by default.
 pub const GLOBAL_INDEXES_MAX: usize = 20;
 /// HASH attributes of one global index; the same number of RANGE attributes is allowed.

@@ -1,7 +1,7 @@
 //! DynamoDB's numbers: exact decimals of up to 38 significant digits.
 //!
 //! A [`Number`] is a sign, a coefficient without trailing zeros and a power of ten. So every value has one
-//! representation, and equality, order and hash follow the value. Nothing here uses binary floating point.
+//! representation, and equality, order and hash follow the value. Arithmetic never uses binary floating point.
 //!
 //! Source: developer guide, "Supported data types", and the limits of the service: magnitudes from
 //! 1E-130 to 9.9999999999999999999999999999999999999E+125.
@@ -106,6 +106,24 @@ impl Number {
         };
         let half_up = |count: i32| usize::try_from(count).unwrap_or(0).div_ceil(2);
         1 + half_up(integer_digits) + half_up(fraction_digits) + usize::from(self.negative)
+    }
+
+    /// Returns the nearest 64-bit float.
+    pub fn to_f64(&self) -> f64 {
+        let (coefficient, power) = (self.coefficient(), u32::from(self.exponent.unsigned_abs()));
+        if coefficient >= 1 << f64::MANTISSA_DIGITS || power > 22 {
+            return self.to_string().parse().unwrap_or_default();
+        }
+        // Both operands are exact, so the result is rounded only once.
+        let (coefficient, scale) = (coefficient as f64, 10_u128.pow(power) as f64);
+        let magnitude = if self.exponent < 0 { coefficient / scale } else { coefficient * scale };
+        if self.negative { -magnitude } else { magnitude }
+    }
+
+    /// Returns the number as an element of a vector. `None` if it is beyond the range of a 32-bit float.
+    #[expect(clippy::cast_possible_truncation, reason = "vectors have 32-bit floats")]
+    pub fn to_f32(&self) -> Option<f32> {
+        Some(self.to_f64() as f32).filter(|float| float.is_finite())
     }
 
     /// The value as an `i64`, if it is whole and fits.

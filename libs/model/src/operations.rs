@@ -48,6 +48,7 @@ mod resource_arn;
 mod resource_policy;
 mod s3;
 mod scan;
+mod search_vectors;
 mod stages;
 mod statements;
 mod stream_label;
@@ -60,6 +61,7 @@ mod transact_write_items;
 mod unbuilt;
 mod update_item;
 mod update_table;
+mod vector_rules;
 mod warm_rules;
 mod write_response;
 
@@ -78,10 +80,11 @@ pub use batch_get_item::{
 pub use batch_write_item::{BatchWriteItemRequest, BatchWriteItemResponse, WriteRequest};
 pub use bulk_operations::{
     BulkOperationBytes, BulkOperationDescription, BulkOperationStatus, BulkOperationSummary,
-    BulkOperationTableDetail, BulkOperationUsage, BulkOutputType, CancelBulkOperationRequest,
-    CancelBulkOperationResponse, DescribeBulkOperationRequest, DescribeBulkOperationResponse,
-    InputS3Configuration, ListBulkOperationsRequest, ListBulkOperationsResponse,
-    OutputS3Configuration, PerformanceTier, StartBulkPutItemsRequest, StartBulkPutItemsResponse,
+    BulkOperationTableDetail, BulkOperationUsage, BulkOperationVectorBytes, BulkOutputType,
+    CancelBulkOperationRequest, CancelBulkOperationResponse, DescribeBulkOperationRequest,
+    DescribeBulkOperationResponse, InputS3Configuration, ListBulkOperationsRequest,
+    ListBulkOperationsResponse, OutputS3Configuration, PerformanceTier, StartBulkPutItemsRequest,
+    StartBulkPutItemsResponse,
 };
 pub use continuous_backups::{
     ContinuousBackupsResponse, DescribeContinuousBackupsRequest, PointInTimeRecovery,
@@ -136,6 +139,7 @@ pub use resource_policy::{
 };
 pub use s3::{InputCompressionType, S3BucketSource, S3SseAlgorithm};
 pub use scan::{ScanRequest, ScanResponse, ValidatedScan};
+pub use search_vectors::{SearchVectorsRequest, ValidatedSearch};
 pub use stages::Authorized;
 pub use statements::StatementRequest;
 pub use stream_label::stream_label;

@@ -12,6 +12,7 @@ mod description;
 mod index;
 mod replica;
 mod settings;
+mod vector;
 
 pub(crate) use description::warm_units;
 pub use description::{
@@ -29,6 +30,10 @@ pub use replica::{
     GLOBAL_TABLE_VERSION, ReadUnitsOverride, ReplicaDescription, ReplicaIndex, ReplicaStatus,
 };
 pub use settings::{SseSpecification, StreamSpecification, StreamViewType, Tag, WarmThroughput};
+pub use vector::{
+    DistanceFunction, SearchSchemaElement, SearchSchemaElementType, VectorAttribute, VectorIndex,
+    VectorIndexDescription, VectorIndexUpdate,
+};
 
 /// The settings of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +56,9 @@ pub struct TableSettings {
     pub local_secondary_indexes: Vec<LocalSecondaryIndex>,
     /// Global indexes, in the order of the requests that made them.
     pub global_secondary_indexes: Vec<GlobalSecondaryIndex>,
+    /// Vector indexes, in the order of the requests that made them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vector_indexes: Vec<VectorIndex>,
     /// The images in the records of the stream; `None` while there is no stream.
     pub stream_view_type: Option<StreamViewType>,
     /// Encryption under a key of KMS, if a request asked for it.
@@ -239,6 +247,7 @@ impl TableSettings {
             warm_throughput: None,
             local_secondary_indexes: Vec::new(),
             global_secondary_indexes: Vec::new(),
+            vector_indexes: Vec::new(),
             stream_view_type: None,
             sse_specification: None,
             table_class: TableClass::Standard,
@@ -246,7 +255,7 @@ impl TableSettings {
         }
     }
 
-    /// The names of all key attributes of the table and its indexes. Names can repeat.
+    /// The names of all key attributes of the table and its indexes, and those in search schemas. Names can repeat.
     pub fn key_attribute_names(&self) -> impl Iterator<Item = &str> {
         let local = self.local_secondary_indexes.iter();
         let global = self.global_secondary_indexes.iter();
@@ -254,7 +263,19 @@ impl TableSettings {
             .map(|index| &index.key_schema)
             .chain(global.map(|index| &index.key_schema))
             .flat_map(IndexKeySchema::attributes);
-        self.key_schema.attributes().chain(of_indexes).map(|attribute| attribute.name.as_str())
+        self.key_schema
+            .attributes()
+            .chain(of_indexes)
+            .map(|attribute| attribute.name.as_str())
+            .chain(self.vector_indexes.iter().flat_map(VectorIndex::search_attributes))
+    }
+
+    /// Returns the names of all indexes.
+    pub fn index_names(&self) -> impl Iterator<Item = &str> {
+        let local = self.local_secondary_indexes.iter().map(|index| &index.index_name);
+        let global = self.global_secondary_indexes.iter().map(|index| &index.index_name);
+        let vector = self.vector_indexes.iter().map(|index| &index.index_name);
+        local.chain(global).chain(vector).map(String::as_str)
     }
 }
 

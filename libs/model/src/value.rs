@@ -124,6 +124,14 @@ impl AttributeValue {
         }
     }
 
+    /// Returns the value as an element of a vector. `None` unless it is a number in the range of a 32-bit float.
+    pub fn to_f32(&self) -> Option<f32> {
+        match self {
+            AttributeValue::N(number) => number.to_f32(),
+            _ => None,
+        }
+    }
+
     /// A string value.
     pub fn string(text: impl Into<String>) -> AttributeValue {
         AttributeValue::S(text.into())

@@ -1,9 +1,10 @@
-//! A store into which a trigger writes files. Messages name the settings as the JSON of a target does.
+//! A store into which a trigger or an export writes files. Messages name the settings as the JSON of a target does.
 
 mod location;
 mod options;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path as FilePath;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub struct SinkSettings<'a> {
     pub check_endpoint: fn(&str) -> Result<()>,
 }
 
-/// A client that writes files below the prefix of a store.
+/// A client that writes and reads files below the prefix of a store.
 pub struct Sink {
     client: Client,
     prefix: Path,
@@ -99,10 +100,43 @@ impl Sink {
     /// The store fails, or does not answer within a minute. The text has no secret.
     #[boxed]
     pub async fn put(&self, parts: &[String], file: Bytes) -> Result<(), String> {
-        let path = parts.iter().fold(self.prefix.clone(), |path, part| path.join(part.as_str()));
-        match tokio::time::timeout(PUT_TIMEOUT, self.client.store.put(&path, file.into())).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(summary(&error, &self.client.redaction)),
+        self.answer(self.client.store.put(&self.path(parts), file.into())).await.map(drop)
+    }
+
+    /// Returns the size of a file. `None` if there is none.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    #[boxed]
+    pub async fn size(&self, parts: &[String]) -> Result<Option<u64>, String> {
+        self.answer(async {
+            match self.client.store.head(&self.path(parts)).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                found => found.map(|file| Some(file.size)),
+            }
+        })
+        .await
+    }
+
+    /// Returns a range of a file.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    #[boxed]
+    pub async fn read(&self, parts: &[String], range: Range<u64>) -> Result<Bytes, String> {
+        self.answer(self.client.store.get_range(&self.path(parts), range)).await
+    }
+
+    fn path(&self, parts: &[String]) -> Path {
+        parts.iter().fold(self.prefix.clone(), |path, part| path.join(part.as_str()))
+    }
+
+    async fn answer<T>(
+        &self,
+        call: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, String> {
+        match tokio::time::timeout(PUT_TIMEOUT, call).await {
+            Ok(answer) => answer.map_err(|error| summary(&error, &self.client.redaction)),
             Err(_) => Err(format!("no answer within {PUT_TIMEOUT:?}")),
         }
     }

@@ -281,10 +281,18 @@ pub(crate) fn service_account(pod: &Pod) -> &str {
 /// The token for a storage cluster, and its CA.
 pub(super) fn token_volume(names: &StorageNames) -> Value {
     let token = json!({"audience": names.audience(), "expirationSeconds": 3600, "path": "token"});
+    json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, authority(names)]}})
+}
+
+/// As [`token_volume`], for a pod that has no identity.
+pub(super) fn authority_volume(names: &StorageNames) -> Value {
+    json!({"name": VOLUME, "projected": {"sources": [authority(names)]}})
+}
+
+fn authority(names: &StorageNames) -> Value {
     // The CA alone: the Secret also holds a private key.
     let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-    let authority = json!({"name": names.api_tls_secret(), "optional": true, "items": items});
-    json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, {"secret": authority}]}})
+    json!({"secret": {"name": names.api_tls_secret(), "optional": true, "items": items}})
 }
 
 pub(super) fn mount() -> Value {

@@ -1,5 +1,6 @@
-//! The Kubernetes objects of a `Trigger` or `Migration`: a Deployment, its service account and its network policy.
+//! The Kubernetes objects of a `Trigger`, `Migration` or `RestGateway`: a Deployment, its service account and its network policy.
 
+pub mod gateway;
 pub mod migration;
 pub mod trigger;
 
@@ -8,9 +9,9 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Child, NETWORK_POLICY, SERVICE_ACCOUNT, TERMINATION_MESSAGES, container_security_context,
-    extend, identity, labels, pod_security_context, pod_template::PodTemplate, probes,
-    with_requests,
+    Child, NETWORK_POLICY, SERVICE, SERVICE_ACCOUNT, TERMINATION_MESSAGES,
+    container_security_context, extend, identity, labels, pod_security_context,
+    pod_template::PodTemplate, probes, with_requests,
 };
 use crate::{
     crd::StorageCluster,
@@ -31,6 +32,8 @@ const DEPLOYMENT: (&str, &str, &str) = ("apps/v1", "Deployment", "deployments");
 /// What distinguishes the workers of one object.
 #[derive(Debug, Default)]
 pub struct Workload {
+    /// What the pods do.
+    pub duty: Duty,
     /// The number of worker pods.
     pub replicas: i32,
     /// The arguments of the program `stator`.
@@ -41,6 +44,16 @@ pub struct Workload {
     pub secrets: Vec<SecretUse>,
     /// The container's `resources`: its requests and limits.
     pub resources: Map<String, Value>,
+}
+
+/// The two kinds of workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Duty {
+    /// Reads a stream, with a role and checkpoints.
+    #[default]
+    Consumer,
+    /// Answers requests behind a Service, without an identity of its own.
+    Gateway,
 }
 
 /// A Secret that the workers get.
@@ -82,10 +95,15 @@ pub fn children(
         Child::new(kind, &names.namespace, names.deployment(), owner, &labels, content)
     };
     let selector = json!({"matchLabels": {names.label(): names.name}});
+    let (is_gateway, port) =
+        (workload.duty == Duty::Gateway, |port: u16| json!({"port": port, "protocol": "TCP"}));
+    let ports = Vec::from_iter(
+        [WORKER_OPS_PORT].into_iter().chain(is_gateway.then_some(gateway::PORT)).map(port),
+    );
     let policy = json!({"spec": {
         "podSelector": selector,
         "policyTypes": ["Ingress"],
-        "ingress": [{"ports": [{"port": WORKER_OPS_PORT, "protocol": "TCP"}]}],
+        "ingress": [{"ports": ports}],
     }});
     let mut pod_defaults = defaults.pods.clone();
     // A key that is meant for the storage nodes would take precedence over the workers' role.
@@ -102,17 +120,23 @@ pub fn children(
     };
     let deployment = json!({"spec": {
         "replicas": workload.replicas,
-        // A worker sets the shared state by its flags when it starts, so old and new ones must not overlap.
-        "strategy": {"type": "Recreate"},
+        // A consumer sets the shared state by its flags when it starts, so old and new ones must not overlap.
+        "strategy": {"type": if is_gateway { "RollingUpdate" } else { "Recreate" }},
         "revisionHistoryLimit": 1,
         "selector": selector,
         "template": template.build(labels.clone(), pod(names, workload, cluster, defaults)),
     }});
-    vec![
+    let service = json!({"spec": {
+        "selector": {names.label(): names.name},
+        "ports": [{"name": "http", "port": gateway::PORT, "protocol": "TCP"}],
+    }});
+    let mut all = vec![
         child(SERVICE_ACCOUNT, json!({"automountServiceAccountToken": false})),
         child(NETWORK_POLICY, policy).wanted_if(defaults.network_policies),
-        child(DEPLOYMENT, deployment),
-    ]
+    ];
+    all.extend(is_gateway.then(|| child(SERVICE, service)));
+    all.push(child(DEPLOYMENT, deployment));
+    all
 }
 
 /// The Deployment of workers that must not run.
@@ -128,17 +152,28 @@ fn pod(
     defaults: &Defaults,
 ) -> Value {
     let mut args: Vec<String> = workload.args.iter().map(|text| literal(text)).collect();
-    args.push(format!("--state-table={STATE_TABLE}"));
+    let storage = StorageNames::of(cluster);
+    let (flag, volume) = match workload.duty {
+        Duty::Consumer => {
+            (format!("--state-table={STATE_TABLE}"), identity::token_volume(&storage))
+        }
+        Duty::Gateway => (
+            format!("--listen={}", defaults.pods.listen(gateway::PORT)),
+            identity::authority_volume(&storage),
+        ),
+    };
+    args.push(flag);
     args.push(format!("--ops-listen={}", defaults.pods.listen(WORKER_OPS_PORT)));
     let role = [
         ("AWS_ENDPOINT_URL_STS", tls::endpoint(cluster)),
         ("AWS_ROLE_ARN", Entity::of_worker(names).arn(&cluster.spec.account_id)),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", format!("{}/token", identity::FOLDER)),
     ];
-    let variables = role.iter().chain(&workload.variables);
+    let variables =
+        role.iter().filter(|_| workload.duty == Duty::Consumer).chain(&workload.variables);
     let mut env: Vec<Value> =
         variables.map(|(name, value)| json!({"name": name, "value": literal(value)})).collect();
-    let mut volumes = vec![identity::token_volume(&StorageNames::of(cluster))];
+    let mut volumes = vec![volume];
     let mut mounts = vec![identity::mount()];
     for secret in &workload.secrets {
         let name = match &secret.delivery {
@@ -169,6 +204,10 @@ fn pod(
         "resources": with_requests(&workload.resources, &json!({"cpu": "50m", "memory": "64Mi"})),
     });
     extend(&mut container, probes());
+    if workload.duty == Duty::Gateway {
+        // The Service goes on sending connections for a moment after a pod's deletion.
+        extend(&mut container, json!({"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}));
+    }
     let mut pod = json!({
         "serviceAccountName": names.deployment(),
         "automountServiceAccountToken": false,

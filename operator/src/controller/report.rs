@@ -17,6 +17,7 @@ use crate::{
         dax_cluster::DaxClusterStatus,
         global_table::GlobalTableStatus,
         migration::MigrationStatus,
+        rest_gateway::{RestGateway, RestGatewayStatus},
         scheduled_backup::ScheduledBackupStatus,
         storage_cluster::StorageClusterStatus,
         table::TableStatus,
@@ -79,6 +80,7 @@ reported! {
     Role, AccessStatus, true;
     Trigger, TriggerStatus, false;
     Migration, MigrationStatus, false;
+    RestGateway, RestGatewayStatus, false;
 }
 
 impl Reported for Policy {

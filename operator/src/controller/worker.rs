@@ -1,4 +1,4 @@
-//! What the controllers of `Trigger` and `Migration` share: starting, observing and removing workers.
+//! What the controllers of `Trigger`, `Migration` and `RestGateway` share: starting, observing and removing workers.
 
 use std::sync::Arc;
 
@@ -105,18 +105,27 @@ impl<K: Reported> Workers<'_, K> {
         if !self.has_finalizer() {
             context.kubernetes.add_finalizer(*object, &finalizer::<K>()).await?;
         }
-        let (owner, workload) = (owner(*object), workload(&cluster));
-        let children =
-            worker::children(names, owner.as_ref(), &workload, &cluster, &context.defaults);
-        let live = context.kubernetes.converge_all(&children).await?;
-        let deployment: Deployment = live.of_kind("Deployment")?.pop().unwrap_or_default();
-        let health = match rollout(&deployment, &[]) {
-            Health::Synced => Health::Synced,
-            _ => rollout(&deployment, &self.explained_pods().await?),
-        };
+        let health = self.deploy(&workload(&cluster), &cluster).await?;
         Ok(Observation {
             health: role.unwrap_or(Health::Synced).worse(health).worse(reading),
             entry,
+        })
+    }
+
+    /// Writes the children, and returns how their rollout stands.
+    pub(super) async fn deploy(
+        &self,
+        workload: &Workload,
+        cluster: &StorageCluster,
+    ) -> Result<Health, ReconcileError> {
+        let Self { object, names, context } = self;
+        let children =
+            worker::children(names, owner(*object).as_ref(), workload, cluster, &context.defaults);
+        let live = context.kubernetes.converge_all(&children).await?;
+        let deployment: Deployment = live.of_kind("Deployment")?.pop().unwrap_or_default();
+        Ok(match rollout(&deployment, &[]) {
+            Health::Synced => Health::Synced,
+            _ => rollout(&deployment, &self.explained_pods().await?),
         })
     }
 
@@ -214,7 +223,7 @@ impl<K: Reported> Workers<'_, K> {
     }
 
     /// A cluster that is being deleted counts as gone.
-    async fn cluster(&self, name: &str) -> kube::Result<Option<StorageCluster>> {
+    pub(super) async fn cluster(&self, name: &str) -> kube::Result<Option<StorageCluster>> {
         let api = self.context.kubernetes.namespaced::<StorageCluster>(&self.names.namespace);
         Ok(api.get_opt(name).await?.filter(|it| it.metadata.deletion_timestamp.is_none()))
     }

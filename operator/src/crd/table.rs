@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use super::table_status::*;
+use super::vector_index::VectorIndex;
 use super::{access::Grant, table_scaling::AutoScaling};
 
 /// Desired state of a DynamoDB table.
@@ -79,6 +80,7 @@ use super::{access::Grant, table_scaling::AutoScaling};
 #[x_kube(validation = Rule::new(
     "self.attributeDefinitions.all(d, self.keySchema.exists(k, k.attributeName == d.attributeName) || \
      (has(self.globalSecondaryIndexes) && self.globalSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))) || \
+     (has(self.vectorIndexes) && self.vectorIndexes.exists(i, has(i.searchSchema))) || \
      (has(self.localSecondaryIndexes) && self.localSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))))")
     .message("attributeDefinitions: only attributes that are part of the key schema of the table or of an index may be defined")
     .field_path(".attributeDefinitions"))]
@@ -99,6 +101,9 @@ use super::{access::Grant, table_scaling::AutoScaling};
 #[x_kube(validation = Rule::new(
     "!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2")
     .message("localSecondaryIndexes: the table needs a sort key (keyType RANGE)").field_path(".localSecondaryIndexes"))]
+#[x_kube(validation = Rule::new(
+    "!has(self.vectorIndexes) || self.vectorIndexes.size() == 0 || !has(self.provisionedThroughput)")
+    .message("vectorIndexes: only with billingMode PAY_PER_REQUEST").field_path(".vectorIndexes"))]
 #[serde(rename_all = "camelCase")]
 pub struct TableSpec {
     /// Name of the table in the DynamoDB API, 3 to 255 of a-z, A-Z, 0-9, `_`, `.`, `-`. Cannot be changed.
@@ -150,6 +155,10 @@ pub struct TableSpec {
     #[schemars(length(max = 5), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["indexName"]))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("Value is immutable once set"))]
     pub local_secondary_indexes: Option<Vec<LocalSecondaryIndex>>,
+    /// Vector indexes, matched by name. They need `PAY_PER_REQUEST`. The operator deletes an index that is removed from this list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 5), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["indexName"]))]
+    pub vector_indexes: Option<Vec<VectorIndex>>,
     /// The change stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream_specification: Option<StreamSpecification>,

@@ -90,4 +90,25 @@ pub struct FilesTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub tls_secret_name: Option<String>,
+    /// `JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["JSON", "PARQUET"]))]
+    pub format: Option<String>,
+    /// The types of Parquet columns. The other attributes get inferred types.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 248), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub columns: Option<Vec<Column>>,
+}
+
+/// A column of Parquet files.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Column {
+    /// Name of the attribute.
+    #[schemars(length(min = 1, max = 255))]
+    pub name: String,
+    /// `string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`.
+    #[schemars(regex(
+        pattern = r"^(string|integer|decimal:([12]?[0-9]|3[0-7])|double|boolean|binary|json)$"
+    ))]
+    pub r#type: String,
 }

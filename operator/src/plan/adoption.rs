@@ -64,6 +64,8 @@ pub fn spec_of(name: &str, table: &ServiceTable) -> TableSpec {
             };
             indexes.into_iter().map(index).collect()
         }),
+        vector_indexes: (!table.vector_indexes.is_empty())
+            .then(|| table.vector_indexes.iter().map(|real| real.index.clone()).collect()),
         local_secondary_indexes: list(&table.local_secondary_indexes).map(|indexes| {
             let index = |index: ServiceIndex| LocalSecondaryIndex {
                 index_name: index.index_name,

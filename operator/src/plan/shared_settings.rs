@@ -38,7 +38,16 @@ pub fn hashes(spec: &TableSpec) -> Hashes {
             writes(index.provisioned_throughput.as_ref(), index.on_demand_throughput.as_ref());
         (format!("{INDEX_PREFIX}{}", index.index_name), json!(capacity))
     });
-    of_indexes.chain(of_table).map(|(key, value)| (key, diff::hash(&value))).collect()
+    let of_vectors = spec
+        .vector_indexes
+        .iter()
+        .flatten()
+        .map(|index| (format!("{INDEX_PREFIX}{}", index.index_name), json!(index)));
+    of_indexes
+        .chain(of_table)
+        .chain(of_vectors)
+        .map(|(key, value)| (key, diff::hash(&value)))
+        .collect()
 }
 
 /// Changes `spec` to match the settings that must stay, and describes each difference. `applied` are the hashes of the manifest that the
@@ -97,6 +106,15 @@ pub fn preserve(
 }
 
 fn preserve_index(spec: &mut TableSpec, name: &str, table: &ServiceTable) {
+    if let Some(indexes) = &mut spec.vector_indexes {
+        match table.vector_indexes.iter().find(|real| real.index.index_name == name) {
+            None => indexes.retain(|index| index.index_name != name),
+            Some(real) if indexes.iter().all(|index| index.index_name != name) => {
+                indexes.push(real.index.clone())
+            }
+            Some(_) => {}
+        }
+    }
     let Some(indexes) = &mut spec.global_secondary_indexes else { return };
     let Some(real) = table.global_secondary_indexes.iter().find(|real| real.index_name == name)
     else {

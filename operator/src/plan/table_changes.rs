@@ -3,6 +3,7 @@
 mod indexes;
 mod security;
 mod settings;
+mod vectors;
 
 use std::collections::BTreeMap;
 
@@ -11,10 +12,12 @@ use crate::crd::table::{
     AttributeDefinition, GlobalSecondaryIndex, KeySchemaElement, OnDemandThroughput,
     ProvisionedThroughput, TableSpec, WarmThroughput,
 };
+use crate::crd::vector_index::VectorIndex;
 
 pub use indexes::ServiceIndex;
 pub use security::{next_policy, renamed_key};
 pub use settings::{ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, window};
+pub use vectors::ServiceVectorIndex;
 
 /// The parts of a table's description that are compared or reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub struct ServiceTable {
     pub global_secondary_indexes: Vec<ServiceIndex>,
     /// The local indexes, which cannot change after the table's creation.
     pub local_secondary_indexes: Vec<ServiceIndex>,
+    /// The vector indexes.
+    pub vector_indexes: Vec<ServiceVectorIndex>,
     /// Whether other Regions replicate it.
     pub has_replicas: bool,
     /// Absent while there is no stream.
@@ -119,6 +124,15 @@ pub enum TableChange {
     },
     /// Delete a global index.
     DeleteIndex(String),
+    /// Creates a vector index.
+    CreateVectorIndex {
+        /// The index as the manifest has it.
+        index: Box<VectorIndex>,
+        /// The types of its search schema, among others.
+        attribute_definitions: Vec<AttributeDefinition>,
+    },
+    /// Deletes the vector index with this name.
+    DeleteVectorIndex(String),
     /// Change the throughput of a global index.
     IndexThroughput {
         /// The global index to change.
@@ -191,6 +205,7 @@ impl TableChange {
             | Self::DeleteIndex(_)
             | Self::IndexThroughput { .. }
             | Self::IndexWarmThroughput { .. } => "globalSecondaryIndexes",
+            Self::CreateVectorIndex { .. } | Self::DeleteVectorIndex(_) => "vectorIndexes",
             Self::EnableStream(_) | Self::DisableStream => "streamSpecification",
             Self::TimeToLive { .. } => "timeToLive",
             Self::Recovery { .. } => "continuousBackups",
@@ -208,7 +223,8 @@ pub fn mismatch(spec: &TableSpec, table: &ServiceTable) -> Option<String> {
             key_text(&table.key_schema)
         ));
     }
-    if let Some(problem) = indexes::mismatch(spec, table) {
+    if let Some(problem) = indexes::mismatch(spec, table).or_else(|| vectors::mismatch(spec, table))
+    {
         return Some(problem);
     }
     spec.attribute_definitions.iter().find_map(|wanted| {
@@ -233,7 +249,7 @@ fn key_text(key: &[KeySchemaElement]) -> String {
 
 /// What the table is still busy with. Only policies can change before that is done.
 pub fn busy(table: &ServiceTable) -> Option<String> {
-    indexes::busy(table)
+    indexes::busy(table).or_else(|| vectors::busy(table))
 }
 
 /// The next change. The operator does not manage a field that the manifest leaves out, and never changes it.
@@ -244,6 +260,10 @@ pub fn next_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange
         return Some(TableChange::DeletionProtection(wanted));
     }
     if let Some(change) = security::next_change(spec, table) {
+        return Some(change);
+    }
+    // First, because a table with a vector index cannot become provisioned.
+    if let Some(change) = vectors::deletion(spec, table) {
         return Some(change);
     }
     if let Some(wanted) = &spec.billing_mode
@@ -275,7 +295,9 @@ pub fn next_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange
     if let Some(raised) = raised(spec.warm_throughput, table.warm_throughput) {
         return Some(TableChange::WarmThroughput(raised));
     }
-    indexes::next_change(spec, table).or_else(|| settings::next_change(spec, table))
+    indexes::next_change(spec, table)
+        .or_else(|| vectors::creation(spec, table))
+        .or_else(|| settings::next_change(spec, table))
 }
 
 /// The members of warm throughput that the manifest wants higher. The service raises them by itself, too, and never lowers them.
@@ -335,6 +357,7 @@ pub fn managed_fields(spec: &TableSpec) -> Vec<String> {
         ("tableReplicas", spec.table_replicas.is_some()),
         ("tags", spec.tags.is_some()),
         ("timeToLive", spec.time_to_live.is_some()),
+        ("vectorIndexes", spec.vector_indexes.is_some()),
         ("warmThroughput", spec.warm_throughput.is_some()),
     ]
     .into_iter()
@@ -436,6 +459,22 @@ mod tests {
         raise(warm(Some(13_000), Some(4_000)), Some(warm(Some(13_000), None)));
         raise(warm(None, Some(5_000)), Some(warm(None, Some(5_000))));
         raise(warm(Some(1_000), None), None);
+    }
+
+    #[test]
+    fn a_vector_index_is_deleted_only_by_a_list_that_lacks_it() {
+        let (mut spec, mut table) = (orders(), orders_in_service());
+        let index = VectorIndex { index_name: "similar".to_owned(), ..VectorIndex::default() };
+        table.vector_indexes =
+            vec![ServiceVectorIndex { index: index.clone(), status: "ACTIVE".to_owned() }];
+        assert_eq!(next_change(&spec, &table), None);
+        spec.vector_indexes = Some(vec![VectorIndex { dimensions: 3, ..index }]);
+        assert!(mismatch(&spec, &table).unwrap().contains("similar exists with other settings"));
+        spec.vector_indexes = Some(Vec::new());
+        assert_eq!(
+            next_change(&spec, &table),
+            Some(TableChange::DeleteVectorIndex("similar".to_owned()))
+        );
     }
 
     #[test]

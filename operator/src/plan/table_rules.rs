@@ -29,6 +29,11 @@ pub fn violations(spec: &TableSpec) -> Vec<String> {
     for index in spec.local_secondary_indexes.iter().flatten() {
         used.extend(index.key_schema.iter().map(|element| element.attribute_name.as_str()));
     }
+    for index in spec.vector_indexes.iter().flatten() {
+        used.extend(
+            index.search_schema.iter().flatten().map(|element| element.attribute_name.as_str()),
+        );
+    }
     for name in used.difference(&defined) {
         found.push(format!("spec.attributeDefinitions: the key attribute {name} is not defined"));
     }
@@ -54,6 +59,14 @@ pub fn violations(spec: &TableSpec) -> Vec<String> {
 
 fn check_indexes(found: &mut Vec<String>, spec: &TableSpec) {
     let mut names = BTreeSet::new();
+    for index in spec.vector_indexes.iter().flatten() {
+        let field = "vectorIndexes";
+        check_name(found, field, &index.index_name);
+        if !names.insert(&index.index_name) {
+            found.push(format!("spec.{field}: {} is listed twice", index.index_name));
+        }
+        check_projection(found, field, &index.index_name, Some(&index.projection));
+    }
     for index in spec.global_secondary_indexes.iter().flatten() {
         let field = "globalSecondaryIndexes";
         check_name(found, field, &index.index_name);

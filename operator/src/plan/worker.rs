@@ -1,5 +1,6 @@
 //! What `Trigger` and `Migration` share: which Secrets workers get, and how far their pods and reports can be trusted.
 
+pub mod gateway;
 pub mod migration;
 pub mod trigger;
 

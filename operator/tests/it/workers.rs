@@ -1,4 +1,4 @@
-//! Triggers and migrations, from their creation to their deletion.
+//! Triggers, migrations and gateways, from their creation to their deletion.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use jiff::Timestamp;
 use serde_json::{Value, from_value, json};
 use stator_kit::clock::WallClock as _;
 use stator_operator::controller::{
-    access::reconcile_access, migration::reconcile_migration, trigger::reconcile_trigger,
+    access::reconcile_access, migration::reconcile_migration, rest_gateway::reconcile_gateway,
+    trigger::reconcile_trigger,
 };
 
 use crate::{
@@ -16,6 +17,7 @@ use crate::{
 
 const TRIGGER: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/triggers/audit";
 const MIGRATION: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/migrations/move";
+const GATEWAY: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/restgateways/web";
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/shop/deployments/";
 const ORDERS: &str = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
 
@@ -59,6 +61,11 @@ impl World {
             }
             if let Some(object) = self.api.get(MIGRATION) {
                 Box::pin(reconcile_migration(&from_value(object).unwrap(), &self.context))
+                    .await
+                    .unwrap();
+            }
+            if let Some(object) = self.api.get(GATEWAY) {
+                Box::pin(reconcile_gateway(&from_value(object).unwrap(), &self.context))
                     .await
                     .unwrap();
             }
@@ -236,4 +243,41 @@ async fn a_trigger_is_degraded_while_its_cluster_stays_down() {
     world.api.change(TABLE, json!({"status": {"latestStreamARN": "stream"}}));
     world.settle(TRIGGER).await;
     world.check(TRIGGER, "WaitingForStorageCluster", true);
+}
+
+#[tokio::test]
+async fn a_gateway_runs_without_an_identity_once_its_routes_are_valid() {
+    let world = world().await;
+    for (table, index, reason) in [
+        ("other", None, "TableNotFound"),
+        ("orders", Some("other"), "InvalidRoute"),
+        ("orders", None, "Synced"),
+    ] {
+        assert!(world.api.paths(DEPLOYMENTS).is_empty());
+        let route = json!({"path": "/orders", "table": table, "index": index, "methods": ["GET"]});
+        world.apply(
+            GATEWAY,
+            "RestGateway",
+            json!({"roleArn": "arn:aws:iam::000000000000:role/user", "routes": [route]}),
+        );
+        assert_eq!(world.settle(GATEWAY).await, reason);
+    }
+    let deployment = world.api.get(&format!("{DEPLOYMENTS}web-gateway")).unwrap();
+    let pod = &deployment["spec"]["template"]["spec"];
+    assert_eq!(pod["automountServiceAccountToken"], false);
+    for identity in ["AWS_trigger_shop.audit_ARN", "AWS_ACCESS_KEY_ID", "serviceAccountToken"] {
+        assert!(!pod.to_string().contains(identity), "{pod}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_trigger_that_writes_parquet_may_scan() {
+    let world = world_with_trigger().await;
+    let may_scan =
+        || world.statements("trigger_shop.audit").unwrap().to_string().contains("dynamodb:Scan");
+    assert!(!may_scan());
+    let files = json!({"url": "s3://lake", "credentialsSecretName": "key", "format": "PARQUET"});
+    world.api.change(TRIGGER, json!({"spec": {"target": {"http": null, "files": files}}}));
+    world.settle(TRIGGER).await;
+    assert!(may_scan());
 }

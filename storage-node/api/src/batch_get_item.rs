@@ -128,7 +128,10 @@ async fn read_table(
                 return Ok(answer);
             }
             answer.processed += 1;
-            answer.consumed.table += read_units(size, consistent);
+            answer.consumed.table += read_units(
+                read.table.item_rules().metered_stored_bytes(stored.as_ref()),
+                consistent,
+            );
             if let Some(stored) = stored {
                 let before = answer.items_json.len();
                 if before > 0 {

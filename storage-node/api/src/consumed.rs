@@ -6,6 +6,7 @@ use stator_catalog::message::WriteOutcome;
 use stator_model::json::{Object, write_list};
 use stator_model::operations::ReturnConsumedCapacity;
 use stator_table::IndexDefinition;
+use stator_table::IndexKind;
 
 use super::respond::Body;
 
@@ -38,6 +39,8 @@ pub(super) struct Consumed {
     pub(super) table: f64,
     local: BTreeMap<String, f64>,
     global: BTreeMap<String, f64>,
+    /// In KiB, and not part of the total.
+    vector: BTreeMap<String, f64>,
 }
 
 impl Consumed {
@@ -54,14 +57,14 @@ impl Consumed {
     /// A page of an index consumes units for its entries, and for the items that were fetched for them.
     pub(super) fn of_index(index: &IndexDefinition, units: f64, fetched_units: f64) -> Self {
         let mut consumed = Self::of_table(fetched_units);
-        consumed.arm(index.is_local).insert(index.name.clone(), units);
+        consumed.arm(index.kind()).insert(index.name.clone(), units);
         consumed
     }
 
     pub(super) fn add_write(&mut self, outcome: &WriteOutcome) {
         self.table += outcome.units;
         for index in &outcome.index_units {
-            *self.arm(index.is_local).entry(index.name.clone()).or_default() += index.units;
+            *self.arm(index.kind).entry(index.name.clone()).or_default() += index.units;
         }
     }
 
@@ -74,10 +77,17 @@ impl Consumed {
         for (name, units) in other.global {
             *self.global.entry(name).or_default() += units;
         }
+        for (name, kib) in other.vector {
+            *self.vector.entry(name).or_default() += kib;
+        }
     }
 
-    fn arm(&mut self, is_local: bool) -> &mut BTreeMap<String, f64> {
-        if is_local { &mut self.local } else { &mut self.global }
+    fn arm(&mut self, kind: IndexKind) -> &mut BTreeMap<String, f64> {
+        match kind {
+            IndexKind::Local => &mut self.local,
+            IndexKind::Global => &mut self.global,
+            IndexKind::Vector => &mut self.vector,
+        }
     }
 
     pub(super) fn total(&self) -> f64 {
@@ -95,6 +105,7 @@ impl Consumed {
             object.end();
             write_indexes("LocalSecondaryIndexes", &self.local, &mut report);
             write_indexes("GlobalSecondaryIndexes", &self.global, &mut report);
+            write_vector_indexes(&self.vector, &mut report);
         }
         report.end();
     }
@@ -127,6 +138,20 @@ fn write_indexes(member: &str, indexes: &BTreeMap<String, f64>, report: &mut Obj
     object.end();
 }
 
+/// Reports the KiB that were written to each vector index.
+pub(super) fn write_vector_indexes(indexes: &BTreeMap<String, f64>, report: &mut Object<'_>) {
+    if indexes.is_empty() {
+        return;
+    }
+    let mut object = Object::begin(report.member("VectorIndexes"));
+    for (name, kib) in indexes {
+        object
+            .member(name)
+            .extend(format!(r#"{{"VectorWriteRequestBytes":{:?}}}"#, kib * 1_024.0).bytes());
+    }
+    object.end();
+}
+
 /// Units always have a fraction: `1.0`.
 fn write_units(units: f64, object: &mut Object<'_>) {
     object.member("CapacityUnits").extend_from_slice(format!("{units:?}").as_bytes());
@@ -140,17 +165,19 @@ mod tests {
 
     #[test]
     fn a_report_names_the_indexes_that_took_part() {
-        let index =
-            |name: &str, is_local, units| IndexUnits { name: name.to_owned(), is_local, units };
+        let index = |name: &str, kind, units| IndexUnits { name: name.to_owned(), kind, units };
         let mut consumed = Consumed::of_write(&WriteOutcome {
             attributes: None,
             units: 1.0,
-            index_units: vec![index("g", false, 2.0), index("l", true, 1.0)],
+            index_units: vec![
+                index("g", IndexKind::Global, 2.0),
+                index("l", IndexKind::Local, 1.0),
+            ],
         });
         consumed.add_write(&WriteOutcome {
             attributes: None,
             units: 3.0,
-            index_units: vec![index("g", false, 1.0)],
+            index_units: vec![index("g", IndexKind::Global, 1.0)],
         });
         let text = |consumed: &Consumed, mode| {
             let mut out = Vec::new();

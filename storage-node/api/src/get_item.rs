@@ -29,7 +29,10 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     if let Some(stored) = &stored {
         write_stored(stored, projection.as_ref(), body.member("Item"))?;
     }
-    let units = read_units(size, request.consistent_read);
+    let units = read_units(
+        table.item_rules().metered_stored_bytes(stored.as_ref()),
+        request.consistent_read,
+    );
     call.count_usage(&request.table_name, Usage::Read, units);
     body.capacity(request.return_consumed_capacity, &request.table_name, units);
     Ok(body.end())

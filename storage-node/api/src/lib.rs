@@ -52,6 +52,7 @@ mod replica_auto_scaling;
 mod resource_policy;
 mod restores;
 mod scan;
+mod search_vectors;
 mod shard_iterator;
 mod streams;
 mod tags;

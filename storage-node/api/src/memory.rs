@@ -59,6 +59,7 @@ pub(super) fn is_large_read(operation: Operation) -> bool {
             | Operation::TransactGetItems
             | Operation::Query
             | Operation::Scan
+            | Operation::SearchVectors
             | Operation::GetRecords
     )
 }

@@ -25,7 +25,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
     let index_name = options.index_name.as_deref();
     let table = read_source::table_with(&call, &table_name, index_name).await?;
-    let index = read_source::index(&table, index_name, options.consistent_read)?;
+    let index = read_source::index(&table, index_name, options.consistent_read, Reading::Query)?;
     let start = options.exclusive_start_key.as_ref();
     let start = start.map(|key| start_of_query(&table, index, key)).transpose()?;
     let (hash, range) = match index {

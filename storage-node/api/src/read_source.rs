@@ -37,7 +37,7 @@ pub(super) async fn table_with(
     index_name: Option<&str>,
 ) -> Result<Arc<Table>, ApiError> {
     let mut table = active_table(call, name).await?;
-    if index(&table, index_name, false).is_err() {
+    if index(&table, index_name, false, Reading::Query).is_err() {
         call.database.cluster.barrier(call.deadline).await?;
         table = active_table(call, name).await?;
     }
@@ -57,6 +57,7 @@ pub(super) fn index<'a>(
     table: &'a Table,
     name: Option<&str>,
     consistent: bool,
+    reading: Reading,
 ) -> Result<Option<&'a IndexDefinition>, ApiError> {
     let Some(name) = name else { return Ok(None) };
     let missing =
@@ -64,6 +65,11 @@ pub(super) fn index<'a>(
     let index = table.index(name).ok_or_else(missing)?;
     if index.is_local {
         return Ok(Some(index));
+    }
+    if index.vector.is_some() {
+        return Err(ApiError::validation(format!(
+            "{reading:?} operation not supported on this index type."
+        )));
     }
     if consistent {
         return Err(ApiError::validation(
@@ -300,6 +306,7 @@ mod tests {
             hash_keys: vec![attribute("a")],
             range_keys: vec![attribute("pk")],
             projection: Projection::All,
+            vector: None,
             table_key: KeySchema {
                 partition_key: attribute("pk"),
                 sort_key: Some(attribute("sk")),

@@ -404,6 +404,7 @@ async fn dispatch_any(
         Operation::DeleteItem => super::delete_item::run(gate).await,
         Operation::Query => super::query::run(gate).await,
         Operation::Scan => super::scan::run(gate).await,
+        Operation::SearchVectors => Box::pin(super::search_vectors::run(gate)).await,
         Operation::BatchGetItem => super::batch_get_item::run(gate).await,
         Operation::BatchWriteItem => super::batch_write_item::run(gate).await,
         Operation::TransactGetItems => super::transact_get_items::run(gate).await,
@@ -463,7 +464,6 @@ async fn dispatch_any(
         | Operation::DisableKinesisStreamingDestination
         | Operation::EnableKinesisStreamingDestination
         | Operation::ListGlobalTables
-        | Operation::SearchVectors
         | Operation::UpdateGlobalTable
         | Operation::UpdateGlobalTableSettings
         | Operation::UpdateKinesisStreamingDestination => {

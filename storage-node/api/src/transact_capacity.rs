@@ -8,9 +8,11 @@ use stator_model::capacity::{read_units, write_units};
 use stator_model::error::Usage;
 use stator_model::json::{Object, write_list};
 use stator_model::operations::ReturnConsumedCapacity;
+use stator_table::IndexKind;
 
 use super::call::Call;
 use super::consumed::ByTable;
+use super::consumed::write_vector_indexes;
 use super::respond::Body;
 
 /// The units that a transaction consumed on one table and its indexes.
@@ -19,6 +21,7 @@ struct Units {
     table: f64,
     global: BTreeMap<String, f64>,
     local: BTreeMap<String, f64>,
+    vector: BTreeMap<String, f64>,
 }
 
 /// The capacity of a transaction, by table.
@@ -41,7 +44,11 @@ pub(super) fn written<'a>(tables: &[&'a str], written: &TransactWritten) -> Capa
         }
         units.table += 2.0 * write_units(size, 0);
         for index in &charge.index_units {
-            let indexes = if index.is_local { &mut units.local } else { &mut units.global };
+            let indexes = match index.kind {
+                IndexKind::Local => &mut units.local,
+                IndexKind::Global => &mut units.global,
+                IndexKind::Vector => &mut units.vector,
+            };
             *indexes.entry(index.name.clone()).or_default() += index.units;
         }
     }
@@ -89,6 +96,7 @@ fn append(body: &mut Body, mode: ReturnConsumedCapacity, capacity: &Capacity<'_>
             object.end();
             write_indexes("GlobalSecondaryIndexes", kind, &units.global, &mut report);
             write_indexes("LocalSecondaryIndexes", kind, &units.local, &mut report);
+            write_vector_indexes(&units.vector, &mut report);
         }
         report.end();
     });
@@ -138,7 +146,8 @@ mod tests {
     }
 
     fn outcome(replayed: bool) -> TransactWritten {
-        let index_units = vec![IndexUnits { name: "i".to_owned(), is_local: false, units: 1.0 }];
+        let index_units =
+            vec![IndexUnits { name: "i".to_owned(), kind: IndexKind::Global, units: 1.0 }];
         TransactWritten {
             replayed,
             charges: vec![

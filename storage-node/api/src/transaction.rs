@@ -156,6 +156,10 @@ pub(super) async fn read<S>(
         }
     }
     out.push(b']');
-    transact_capacity::read(names, sizes()).report(call, mode, &mut body);
+    let metered = keys
+        .iter()
+        .zip(&items)
+        .map(|((table, _), item)| table.item_rules().metered_stored_bytes(item.as_ref()));
+    transact_capacity::read(names, metered).report(call, mode, &mut body);
     Ok(body.end())
 }

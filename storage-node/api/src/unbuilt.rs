@@ -16,10 +16,14 @@ pub(super) async fn run(operation: Operation, gate: &Gate<'_>) -> Result<Bytes, 
     if let Some(given) = request.table() {
         // A table of another account or Region does not exist here either.
         let name =
-            gate.table_name(given).map_err(|_| request.table_not_found(table_name_of(given)))?;
+            gate.table_name(given).map_err(|_| ApiError::table_not_found(table_name_of(given)))?;
         let call = gate.authorize_table(action, name)?;
         newest_catalog(&call).await?;
-        call.database.cluster.catalog().table(name).ok_or_else(|| request.table_not_found(name))?;
+        call.database
+            .cluster
+            .catalog()
+            .table(name)
+            .ok_or_else(|| ApiError::table_not_found(name))?;
     } else {
         gate.authorize(action, "*")?;
     }

@@ -25,6 +25,7 @@ pub mod scrub;
 pub mod store;
 mod streams;
 pub mod transactions;
+pub mod vectors;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -163,6 +164,8 @@ pub enum DataRequest {
     LoadPart(load::PartMessage),
     /// Fetch or apply changes of another Region for me. Since format level 4.
     Carry(global::CarryAsk),
+    /// Searches one partition of a vector index. Since format level 4.
+    Search(vectors::SearchMessage),
 }
 
 /// The answer of another node.
@@ -241,6 +244,8 @@ pub enum DataAnswer {
     PartLoaded(load::PartAnswer),
     /// To `Carry` with `Fetch`.
     Carried(global::CarriedPage),
+    /// Answers [`DataRequest::Search`].
+    Searched(vectors::Searched),
 }
 
 /// Why a node did not do what it was asked.

@@ -75,7 +75,8 @@ pub use self::store::{
 };
 pub use self::table_parts::{
     GlobalIndexRow, IndexBillingRow, IndexStatusRow, InsightsRow, LocalIndexRow, ProjectionRow,
-    ReadersRow, SettingsRow, SseRow, StreamReaderRow, StreamRow, StreamViewRow, TtlRow, WarmRow,
+    ReadersRow, SettingsRow, SseRow, StreamReaderRow, StreamRow, StreamViewRow, TtlRow, VectorRow,
+    WarmRow,
 };
 pub use self::tables::{
     BillingRow, DroppedRow, KeyRow, KeyTypeRow, PartitionRow, PartitionStateRow, TableRow,

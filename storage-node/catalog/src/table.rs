@@ -15,6 +15,7 @@ use stator_model::expression::ConditionExpression;
 use stator_model::key::{KeyAttribute, KeySchema, PrimaryKey, ScalarType};
 use stator_model::operations::stream_label;
 use stator_table::ItemRules;
+use stator_table::VectorDefinition;
 use stator_table::changes::{Readers, StreamView};
 use stator_table::index::{IndexDefinition, Projection};
 use stator_table::keys::{StorageId, item_key, position_of_key};
@@ -271,6 +272,7 @@ fn local_index(row: &LocalIndexRow, table_key: &KeySchema) -> IndexDefinition {
         hash_keys: vec![table_key.partition_key.clone()],
         range_keys: vec![key_attribute(&row.sort_key)],
         projection: projection(&row.projection),
+        vector: None,
         table_key: table_key.clone(),
     }
 }
@@ -283,15 +285,26 @@ fn global_index(row: &GlobalIndexRow, table_key: &KeySchema) -> IndexDefinition 
         hash_keys: row.hash_keys.iter().map(key_attribute).collect(),
         range_keys: row.range_keys.iter().map(key_attribute).collect(),
         projection: projection(&row.projection),
+        vector: row.vector().map(|vector| VectorDefinition {
+            attribute: vector.attribute.clone(),
+            dimensions: vector.dimensions.into(),
+            distance: vector.distance,
+            filters: vector
+                .search_schema
+                .iter()
+                .filter(|key| !row.hash_keys.contains(key))
+                .map(key_attribute)
+                .collect(),
+        }),
         table_key: table_key.clone(),
     }
 }
 
 fn projection(row: &ProjectionRow) -> Projection {
-    match row {
-        ProjectionRow::All => Projection::All,
-        ProjectionRow::KeysOnly => Projection::KeysOnly,
-        ProjectionRow::Include(names) => Projection::Include(names.iter().cloned().collect()),
+    match row.names() {
+        None => Projection::All,
+        Some([]) => Projection::KeysOnly,
+        Some(names) => Projection::Include(names.iter().cloned().collect()),
     }
 }
 

@@ -44,6 +44,7 @@ use stator_throughput::Throughput;
 use stator_transactions::Transactions;
 use stator_transfers::Transfers;
 use stator_usage::UsageMeter;
+use stator_vectors::Vectors;
 
 use self::control::Control;
 pub use self::options::{DatabaseMetrics, DatabaseOptions};
@@ -72,6 +73,8 @@ pub struct Database {
     pub auto_scaler: Arc<AutoScaler>,
     /// Delivers changes to global indexes, and backfills new ones.
     pub indexes: Arc<Indexes>,
+    /// Searches vector indexes.
+    pub vectors: Arc<Vectors>,
     /// Fetches the changes of global tables from other Regions, and answers their calls.
     pub global: Arc<GlobalTables>,
     /// Runs backups, point-in-time recovery and restores.
@@ -148,6 +151,8 @@ impl Database {
         let auto_scaler = rooms.add(AutoScaler::new(core, upkeep, options.unsupported_settings));
         let wait = options.index_wait;
         let indexes = rooms.add(Indexes::new(core, &throughput, &tables, wait, metrics.indexes));
+        let vectors =
+            rooms.add(Vectors::new(core, &throughput, options.vector_cache_bytes, metrics.vectors));
         let global = rooms.add(GlobalTables::new(
             core,
             &throughput,
@@ -208,6 +213,7 @@ impl Database {
             tables,
             auto_scaler,
             indexes,
+            vectors,
             global,
             backups,
             transfers,

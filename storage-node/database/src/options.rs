@@ -28,6 +28,7 @@ use stator_reshape::metrics::ReshapeMetrics;
 use stator_status::metrics::Surveyed;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_throttle::Throttling;
+use stator_vectors::VectorMetrics;
 use stator_volume::checked_clock::CheckedClock;
 use stator_volume::clock_file::ClockFile;
 use stator_volume::disk::Disk;
@@ -63,6 +64,8 @@ pub struct DatabaseOptions {
     pub unsupported_settings: UnsupportedSettings,
     /// How long a read of a global index waits at most for changes that were acknowledged before it.
     pub index_wait: Duration,
+    /// The memory for the codes of vector indexes.
+    pub vector_cache_bytes: usize,
     /// The master keys and the key service.
     pub keys: Arc<KeySource>,
     /// The intervals and limits of background work.
@@ -93,6 +96,7 @@ pub struct DatabaseMetrics {
     pub(super) tables: TableMetrics,
     pub(super) archive: ArchiveMetrics,
     pub(super) indexes: IndexMetrics,
+    pub(super) vectors: VectorMetrics,
     pub(super) encryption: EncryptionMetrics,
     pub(super) global: GlobalMetrics,
     pub(super) backups: BackupMetrics,
@@ -110,6 +114,7 @@ impl DatabaseMetrics {
             tables: TableMetrics::register(registry),
             archive: ArchiveMetrics::register(registry),
             indexes: IndexMetrics::register(registry),
+            vectors: VectorMetrics::register(registry),
             encryption: EncryptionMetrics::register(registry),
             global: GlobalMetrics::register(registry),
             backups: BackupMetrics::register(registry),

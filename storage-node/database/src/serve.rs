@@ -121,6 +121,9 @@ impl Database {
             DataRequest::LoadPart(ask) => {
                 Ok(DataAnswer::PartLoaded(Arc::clone(backups).load_for_leader(ask).await))
             }
+            DataRequest::Search(ask) => {
+                self.vectors.search_for_router(ask).await.map(DataAnswer::Searched)
+            }
             DataRequest::Carry(ask) => self.global.carry_for_leader(ask).await,
             DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
             DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,

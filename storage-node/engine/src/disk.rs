@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use crate::Watches;
 use crate::fjall::export::{has_store, remove_store};
 use crate::lsm::{self, LsmEngine};
 use crate::tree::files::io_error;
@@ -44,6 +45,7 @@ pub struct DiskEngine {
     is_short: AtomicBool,
     /// The converted store, until its last reader has gone.
     retired: Mutex<Option<Arc<FjallEngine>>>,
+    watches: Watches,
 }
 
 impl DiskEngine {
@@ -65,6 +67,7 @@ impl DiskEngine {
             is_writable: RwLock::new(true),
             is_short: AtomicBool::new(false),
             retired: Mutex::default(),
+            watches: Watches::default(),
         };
         std::fs::create_dir_all(directory).map_err(io_error)?;
         if let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -227,10 +230,13 @@ impl Engine for DiskEngine {
     }
 
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        let _writing = self.watches.begin().batch(&batch);
         self.change(|engine| engine.write(batch))
     }
 
     fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
+        let Some(writing) = self.watches.try_begin() else { return Ok(Some(batch)) };
+        let _writing = writing.batch(&batch);
         if let Some(trees) = self.trees.get() {
             return trees.try_write(batch);
         }
@@ -241,6 +247,9 @@ impl Engine for DiskEngine {
     }
 
     fn try_ingest(&self, keyspace: Keyspace, rows: &[(Bytes, Bytes)]) -> Result<bool, EngineError> {
+        let [first, last] = [rows.first(), rows.last()]
+            .map(|row| row.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key.as_ref())));
+        let _writing = self.watches.begin().range(keyspace, (first, last));
         self.trees.get().map_or(Ok(false), |trees| trees.try_ingest(keyspace, rows))
     }
 
@@ -288,12 +297,19 @@ impl Engine for DiskEngine {
         lower: Bound<&[u8]>,
         upper: Bound<&[u8]>,
     ) -> Result<(), EngineError> {
-        self.change(|engine| engine.drop_files(keyspace, lower, upper))
+        let dropped = self.change(|engine| engine.drop_files(keyspace, lower, upper));
+        // Only afterwards: this waits for compactions, and a new watch would make all writers wait with it.
+        drop(self.watches.begin().range(keyspace, (lower, upper)));
+        dropped
     }
 
     fn set_short_of_room(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::SeqCst);
         self.serving().set_short_of_room(is_short);
+    }
+
+    fn watches(&self) -> Option<&Watches> {
+        Some(&self.watches)
     }
 
     fn set_cold(&self, is_cold: IsCold) {

@@ -20,6 +20,7 @@ mod lsm;
 mod memory;
 mod shrink;
 mod tree;
+mod watch;
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ pub use self::files::{EngineFile, FileState};
 pub use self::fjall::FjallEngine;
 pub use self::memory::MemoryEngine;
 pub use self::shrink::shrink_removed;
+pub use self::watch::{Watch, Watches};
 
 /// The settings of an engine on disk: its memory limits, and the budget for its background work.
 #[derive(Clone, Debug)]
@@ -303,6 +305,11 @@ pub trait Engine: Send + Sync + 'static {
         _upper: Bound<&[u8]>,
     ) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// Returns where to watch ranges of items. `None` if this engine does not report its writes.
+    fn watches(&self) -> Option<&Watches> {
+        None
     }
 
     /// Names the items that are rarely read, so that they do not push others out of the cache. A scan goes by its lower bound.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use crate::Watches;
 use crate::{
     Direction, Engine, EngineError, EngineSnapshot, Keyspace, ScanIterator, WriteBatch, check_key,
     is_empty_range,
@@ -25,6 +26,7 @@ const SCAN_CHUNK_ROWS: usize = 64;
 #[derive(Default)]
 pub struct MemoryEngine {
     state: RwLock<State>,
+    watches: Watches,
 }
 
 #[derive(Clone, Default)]
@@ -63,7 +65,7 @@ impl MemoryEngine {
         let mut state = self.state.into_inner();
         state.undo.clear();
         state.flushed = Some(state.maps.clone());
-        Self { state: RwLock::new(state) }
+        Self { state: RwLock::new(state), watches: self.watches }
     }
 
     /// Sets the engine back to its last persist plus the `surviving` oldest batches after it, as a crash would. A poisoned
@@ -94,7 +96,7 @@ impl MemoryEngine {
     /// Another engine with the same rows, of which a crash could lose the same.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn copy(&self) -> Self {
-        Self { state: RwLock::new(self.state.read().clone()) }
+        Self { state: RwLock::new(self.state.read().clone()), watches: Watches::default() }
     }
 
     /// The number of batches that a crash could lose now.
@@ -174,6 +176,7 @@ impl Engine for MemoryEngine {
 
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
         batch.check()?;
+        let _writing = self.watches.begin().batch(&batch);
         let mut state = self.state.write();
         if state.poisoned {
             return Err(EngineError::Poisoned);
@@ -205,6 +208,10 @@ impl Engine for MemoryEngine {
         state.note_durable();
         state.persists += 1;
         Ok(())
+    }
+
+    fn watches(&self) -> Option<&Watches> {
+        Some(&self.watches)
     }
 
     fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {

@@ -76,6 +76,8 @@ impl FormatLevel {
     pub const COMPRESSED_ITEMS: Self = Self(4);
     /// The leader of the meta group has other nodes load files and fetch the changes of other Regions (ADR 0057).
     pub const DELEGATION: Self = Self(4);
+    /// From this level on, tables may have vector indexes.
+    pub const VECTORS: Self = Self(4);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.

@@ -19,9 +19,22 @@ pub struct EngineArgs {
     /// Threads for compactions, 1 to 3. With two, items have their own; with three, change logs do too. Default: half of the processors.
     #[arg(long, env = "STATOR_COMPACTION_THREADS", value_parser = value_parser!(u32).range(1..=3))]
     pub compaction_threads: Option<u32>,
+    /// Bytes for the codes of vector indexes. Searches read the vectors that do not fit from disk. Default: an eighth of what the cgroup's memory limit has
+    /// beyond 256 MiB, or 256 MiB without a limit.
+    #[arg(long, env = "STATOR_VECTOR_CACHE_BYTES")]
+    pub vector_cache_bytes: Option<usize>,
 }
 
 impl EngineArgs {
+    /// Returns the memory for the codes of vector indexes. Only searches use it.
+    #[must_use]
+    pub fn vector_cache_bytes(self) -> usize {
+        const BASE: usize = 256 << 20;
+        let limit_bytes = stator_kit::memory::cgroup_limit_bytes();
+        self.vector_cache_bytes
+            .unwrap_or_else(|| limit_bytes.map_or(BASE, |limit| limit.saturating_sub(BASE) / 8))
+    }
+
     /// Returns the options of an engine in this process.
     #[must_use]
     pub fn options(self) -> EngineOptions {
@@ -70,6 +83,7 @@ mod tests {
             engine_cache_bytes: Some(9 * MIB),
             engine_memtable_bytes: Some(5 * MIB),
             compaction_threads: Some(2),
+            ..unset
         };
         assert_eq!(sized(set, Some(16_384), 32), (9, 5, 2));
     }

@@ -310,6 +310,7 @@ impl Joining {
             throttling: self.options.throttling,
             unsupported_settings: self.options.unsupported_settings,
             index_wait: self.options.index_wait,
+            vector_cache_bytes: self.options.engine.vector_cache_bytes(),
             keys: Arc::clone(&self.options.keys),
             upkeep: self.options.upkeep,
             newest_level: self.options.newest_level,

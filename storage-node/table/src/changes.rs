@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use stator_model::capacity::write_units;
 use stator_model::key::KeySchema;
+use stator_model::limits::VECTOR_REQUEST_BYTES_MIN;
 use stator_model::value::{Item, item_size_bytes, items_data_equal};
 use stator_types::{Append, Cause, EngineWrite, Hlc, Keyspace};
 
@@ -103,10 +104,21 @@ pub struct Owed {
 pub struct IndexUnits {
     /// The name of the index.
     pub name: String,
-    /// Whether the answer lists the index under `LocalSecondaryIndexes` or under `GlobalSecondaryIndexes`.
-    pub is_local: bool,
-    /// Write capacity units. A changed index key costs a removal and an insertion.
+    /// Under which member the answer lists the index.
+    pub kind: IndexKind,
+    /// Write capacity units, or KiB for a vector index. A changed index key costs a removal and an insertion.
     pub units: f64,
+}
+
+/// The kinds of indexes. Earlier releases read the first two as a flag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum IndexKind {
+    /// A global secondary index.
+    Global,
+    /// A local secondary index.
+    Local,
+    /// A vector index. Since format level 4.
+    Vector,
 }
 
 /// What `change` writes for `readers`.
@@ -151,10 +163,10 @@ pub fn backfill(
     item: &Item,
     hlc: Hlc,
 ) -> Option<Append> {
-    let key = index.entry_key(item)?;
+    let (key, attributes) = index.entry(item)?;
     let entry = EntryChange {
         remove: None,
-        put: Some((key, StoredItem::encode(&index.project(item), hlc))),
+        put: Some((key, StoredItem::encode(&attributes, hlc))),
         units: 0.0,
     };
     Some(outbox_append(partition_id, epoch, index, entry))
@@ -173,6 +185,10 @@ impl EntryChange {
         let before = change.old.and_then(|item| Entry::of(index, item));
         let after = change.new.and_then(|item| Entry::of(index, item));
         let stored = |after: &Entry| StoredItem::encode(&after.item, change.hlc);
+        let write_units = |old: usize, new| match index.vector {
+            Some(_) => old.max(new).max(VECTOR_REQUEST_BYTES_MIN) as f64 / 1_024.0,
+            None => write_units(old, new),
+        };
         match (before, after) {
             (None, None) => None,
             (None, Some(after)) => Some(Self {
@@ -205,7 +221,7 @@ impl EntryChange {
     }
 
     fn units(&self, index: &IndexDefinition) -> IndexUnits {
-        IndexUnits { name: index.name.clone(), is_local: index.is_local, units: self.units }
+        IndexUnits { name: index.name.clone(), kind: index.kind(), units: self.units }
     }
 }
 
@@ -216,7 +232,7 @@ struct Entry {
 
 impl Entry {
     fn of(index: &IndexDefinition, item: &Item) -> Option<Self> {
-        Some(Self { key: index.entry_key(item)?, item: index.project(item) })
+        index.entry(item).map(|(key, item)| Self { key, item })
     }
 
     fn size_bytes(&self) -> usize {

@@ -192,13 +192,20 @@ fn evaluate_with<'a>(
         let item = if operation.return_item_on_failure { old.item()?.cloned() } else { None };
         return Err(ApiError::conditional_check_failed(item).into());
     }
-    match &operation.action {
+    let mut evaluated = match &operation.action {
         WriteAction::Put(item) => put(operation, item, old),
         WriteAction::Delete => delete(operation, old),
         WriteAction::Update { key, expression } => {
             update(operation, rules, key, expression.as_ref(), old, measured)
         }
+    }?;
+    if rules.has_vectors() {
+        evaluated.units = write_units(
+            rules.metered_stored_bytes(current),
+            rules.metered_bytes(evaluated.mutation.item()),
+        );
     }
+    Ok(evaluated)
 }
 
 /// The current item, decoded at most once and only if it is needed.

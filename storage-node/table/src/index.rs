@@ -18,6 +18,7 @@ use stator_model::memcomparable;
 use stator_model::value::{AttributeValue, Item};
 
 use crate::keys::{PREFIX_LEN, StorageId, hash_prefix};
+use crate::{IndexKind, VectorDefinition};
 
 /// `Projection`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,9 +48,34 @@ pub struct IndexDefinition {
     pub projection: Projection,
     /// The table's primary key, with which the key of each entry ends.
     pub table_key: KeySchema,
+    /// Set for a vector index. That is kept like a global index with at most one HASH attribute, and no RANGE attribute.
+    pub vector: Option<VectorDefinition>,
 }
 
 impl IndexDefinition {
+    /// Returns the kind of the index.
+    pub fn kind(&self) -> IndexKind {
+        match (&self.vector, self.is_local) {
+            (Some(_), _) => IndexKind::Vector,
+            (None, true) => IndexKind::Local,
+            (None, false) => IndexKind::Global,
+        }
+    }
+
+    /// Returns the key and the attributes of the entry of `item`. `None` if it has none.
+    pub fn entry(&self, item: &Item) -> Option<(Bytes, Item)> {
+        let key = self.entry_key(item)?;
+        let Some(vector) = &self.vector else { return Some((key, self.project(item))) };
+        let packed = vector.pack(item.get(&vector.attribute)?)?;
+        let is_filter = |name: &str| vector.filters.iter().any(|filter| filter.name == name);
+        let held = item.iter().filter(|(name, _)| {
+            **name != vector.attribute && (self.projects(name) || is_filter(name))
+        });
+        let mut entry: Item = held.map(|(name, value)| (name.clone(), value.clone())).collect();
+        entry.insert(vector.attribute.clone(), AttributeValue::B(packed));
+        Some((key, entry))
+    }
+
     /// The index's own key attributes, HASH first.
     pub fn key_attributes(&self) -> impl Iterator<Item = &KeyAttribute> {
         self.hash_keys.iter().chain(&self.range_keys)
@@ -67,7 +93,12 @@ impl IndexDefinition {
     /// An attribute that the index cannot hold (of another type, empty, or too long) counts as absent. Writes with such an
     /// attribute are refused, but a backfill meets items that are older than the index.
     pub fn entry_key(&self, item: &Item) -> Option<Bytes> {
-        let hash_values = values_of(item, &self.hash_keys)?;
+        // A vector index without a HASH attribute spreads its entries as the table spreads its items.
+        let hashed = match self.hash_keys.as_slice() {
+            [] => std::slice::from_ref(&self.table_key.partition_key),
+            own => own,
+        };
+        let hash_values = values_of(item, hashed)?;
         let range_values = values_of(item, &self.range_keys)?;
         let total = |values: &[&AttributeValue]| -> usize {
             values.iter().map(|value| key_len(value)).sum()
@@ -214,6 +245,7 @@ mod tests {
             hash_keys: hash.iter().map(|name| attribute(name)).collect(),
             range_keys: range.iter().map(|name| attribute(name)).collect(),
             projection,
+            vector: None,
             table_key: schema(),
         }
     }

@@ -107,6 +107,7 @@ impl<'a> ItemRules<'a> {
         let mut indexes: Vec<_> = self.local.iter().chain(self.global).collect();
         indexes.sort_unstable_by(|left, right| left.name.cmp(&right.name));
         for index in indexes {
+            check_vector(index, item, old)?;
             let changed = |key: &&KeyAttribute| {
                 let value = item.get(&key.name);
                 value.is_some() && old.and_then(|old| old.get(&key.name)) != value
@@ -153,15 +154,7 @@ fn check_values(
         let Some(value) = item.get(&key.name) else {
             continue;
         };
-        if !key.scalar_type.matches(value) {
-            return Err(UpdateRefusal::Other(ApiError::invalid_parameter(format!(
-                "Type mismatch for Index Key {} Expected: {} Actual: {} IndexName: {}",
-                key.name,
-                key.scalar_type.as_str(),
-                value.type_name(),
-                index.name
-            ))));
-        }
+        check_type(index, key, value)?;
         let Some(kind) = empty_kind(value) else {
             continue;
         };
@@ -171,6 +164,37 @@ fn check_values(
         }));
     }
     Ok(())
+}
+
+fn check_type(
+    index: &IndexDefinition,
+    key: &KeyAttribute,
+    value: &AttributeValue,
+) -> Result<(), ApiError> {
+    if key.scalar_type.matches(value) {
+        return Ok(());
+    }
+    Err(ApiError::invalid_parameter(format!(
+        "Type mismatch for Index Key {} Expected: {} Actual: {} IndexName: {}",
+        key.name,
+        key.scalar_type.as_str(),
+        value.type_name(),
+        index.name
+    )))
+}
+
+/// Checks the vector and the filter attributes of a vector index, as far as they have changed.
+fn check_vector(index: &IndexDefinition, item: &Item, old: Option<&Item>) -> Result<(), ApiError> {
+    let Some(vector) = &index.vector else { return Ok(()) };
+    let changed = |name: &str| {
+        item.get(name).filter(|value| old.and_then(|old| old.get(name)) != Some(value))
+    };
+    if let Some(value) = changed(&vector.attribute) {
+        vector.check(value, &index.name)?;
+    }
+    vector.filters.iter().try_for_each(|filter| {
+        changed(&filter.name).map_or(Ok(()), |value| check_type(index, filter, value))
+    })
 }
 
 /// The name of an empty value in errors. `None` for a value that is not empty.
@@ -262,6 +286,7 @@ mod tests {
             hash_keys: vec![attribute(hash, ScalarType::S)],
             range_keys: range.map(|name| attribute(name, ScalarType::S)).into_iter().collect(),
             projection: Projection::All,
+            vector: None,
             table_key: schema(),
         }
     }

@@ -24,11 +24,13 @@ pub mod shards;
 pub mod stored;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod vector;
 pub mod version;
 
-pub use changes::IndexUnits;
+pub use changes::{IndexKind, IndexUnits};
 pub use encryption::{Image, TableKey};
 pub use evaluate::{Evaluated, Mutation, ReturnValues, WriteAction, WriteOperation};
 pub use index::IndexDefinition;
 pub use index_check::ItemRules;
 pub use stored::{ItemHeader, StoredItem};
+pub use vector::VectorDefinition;

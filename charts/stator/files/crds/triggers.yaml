@@ -92,6 +92,29 @@ spec:
                       files:
                         description: Writes the records to an object store.
                         properties:
+                          columns:
+                            description: The types of Parquet columns. The other attributes get inferred types.
+                            items:
+                              description: A column of Parquet files.
+                              properties:
+                                name:
+                                  description: Name of the attribute.
+                                  maxLength: 255
+                                  minLength: 1
+                                  type: string
+                                type:
+                                  description: '`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`.'
+                                  pattern: ^(string|integer|decimal:([12]?[0-9]|3[0-7])|double|boolean|binary|json)$
+                                  type: string
+                              required:
+                              - name
+                              - type
+                              type: object
+                            maxItems: 248
+                            type: array
+                            x-kubernetes-list-map-keys:
+                            - name
+                            x-kubernetes-list-type: map
                           credentialsSecretName:
                             description: A Secret like that of a backup store. It is required, so that a worker does not use the identity of its Kubernetes node.
                             maxLength: 253
@@ -101,6 +124,12 @@ spec:
                             description: URL of the service, if it is not Amazon's, Google's or Azure's own.
                             maxLength: 1024
                             pattern: ^https?://[^\s]+$
+                            type: string
+                          format:
+                            description: '`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`.'
+                            enum:
+                            - JSON
+                            - PARQUET
                             type: string
                           region:
                             description: Region of the bucket.
@@ -309,6 +338,29 @@ spec:
                   files:
                     description: Writes the records to an object store.
                     properties:
+                      columns:
+                        description: The types of Parquet columns. The other attributes get inferred types.
+                        items:
+                          description: A column of Parquet files.
+                          properties:
+                            name:
+                              description: Name of the attribute.
+                              maxLength: 255
+                              minLength: 1
+                              type: string
+                            type:
+                              description: '`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`.'
+                              pattern: ^(string|integer|decimal:([12]?[0-9]|3[0-7])|double|boolean|binary|json)$
+                              type: string
+                          required:
+                          - name
+                          - type
+                          type: object
+                        maxItems: 248
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       credentialsSecretName:
                         description: A Secret like that of a backup store. It is required, so that a worker does not use the identity of its Kubernetes node.
                         maxLength: 253
@@ -318,6 +370,12 @@ spec:
                         description: URL of the service, if it is not Amazon's, Google's or Azure's own.
                         maxLength: 1024
                         pattern: ^https?://[^\s]+$
+                        type: string
+                      format:
+                        description: '`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`.'
+                        enum:
+                        - JSON
+                        - PARQUET
                         type: string
                       region:
                         description: Region of the bucket.

@@ -11,6 +11,16 @@ use super::item::KeyNames;
 /// What a new on-demand table can serve each second.
 const ON_DEMAND_READ_UNITS: u64 = 12_000;
 const ON_DEMAND_WRITE_UNITS: u64 = 4_000;
+/// The members that define an index of any kind.
+const INDEX_MEMBERS: [&str; 7] = [
+    "IndexName",
+    "KeySchema",
+    "Projection",
+    "VectorAttribute",
+    "Dimensions",
+    "DistanceFunction",
+    "SearchSchema",
+];
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -86,15 +96,15 @@ impl Description {
         let mut request = throughput(&self.other, is_provisioned);
         let mut used: BTreeSet<&str> =
             self.key_schema.iter().map(|key| key.attribute_name.as_str()).collect();
-        for kind in ["GlobalSecondaryIndexes", "LocalSecondaryIndexes"] {
+        for kind in ["GlobalSecondaryIndexes", "LocalSecondaryIndexes", "VectorIndexes"] {
             let mut indexes = Vec::new();
             for index in list(&self.other, kind) {
                 if index.get("IndexStatus").and_then(Value::as_str) == Some("DELETING") {
                     continue;
                 }
-                let keys = list(index, "KeySchema").iter();
+                let keys = list(index, "KeySchema").iter().chain(list(index, "SearchSchema"));
                 used.extend(keys.filter_map(|key| key.get("AttributeName")?.as_str()));
-                let mut wanted = members(index, &["IndexName", "KeySchema", "Projection"]);
+                let mut wanted = members(index, &INDEX_MEMBERS);
                 wanted.extend(throughput(index, is_provisioned));
                 indexes.push(Value::Object(wanted));
             }
@@ -166,7 +176,10 @@ impl Description {
         ];
         let replicas = list(&self.other, "Replicas").iter();
         let regions = replicas.filter_map(|replica| replica.get("RegionName")?.as_str());
-        let indexes = self.global_indexes().chain(self.indexes("LocalSecondaryIndexes"));
+        let indexes = self
+            .global_indexes()
+            .chain(self.indexes("LocalSecondaryIndexes"))
+            .chain(self.indexes("VectorIndexes"));
         let settings = settings.into_iter().filter_map(|(is_set, name)| is_set.then_some(name));
         settings
             .chain(indexes.map(|name| format!("index {name}")))

@@ -1,10 +1,12 @@
-//! Keeps the reads of a migration within a share of a table's capacity.
+//! Keeps the reads of a migration, a copy or an export within a share of a table's capacity.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
+
+use super::description::Description;
 
 pub(super) const READ_UNIT_BYTES: u64 = 4096;
 /// Capacity that was not used is kept this long.
@@ -20,13 +22,21 @@ pub enum ReadRate {
 }
 
 /// A read costs what its answer reports, so later reads wait for the cost of earlier ones.
-pub(super) struct Pacer {
+pub struct Pacer {
     capacity_units: u64,
     rate: Mutex<ReadRate>,
     paid_at: Mutex<Instant>,
 }
 
 impl Pacer {
+    /// Returns a pacer for the table that `described` is the `Table` of DescribeTable for.
+    ///
+    /// # Errors
+    /// The description lacks required members.
+    pub fn of_table(rate: ReadRate, described: &serde_json::Value) -> serde_json::Result<Self> {
+        Ok(Self::new(rate, Description::deserialize(described)?.read_capacity()))
+    }
+
     pub(super) fn new(rate: ReadRate, capacity_units: u64) -> Self {
         Self { capacity_units, rate: Mutex::new(rate), paid_at: Mutex::new(Instant::now()) }
     }
@@ -46,14 +56,16 @@ impl Pacer {
         }
     }
 
-    pub(super) async fn wait(&self) {
+    /// Waits until the rate has paid for all units so far.
+    pub async fn wait(&self) {
         let paid_at = *self.paid_at.lock();
         if paid_at > Instant::now() {
             sleep_until(paid_at).await;
         }
     }
 
-    pub(super) fn charge(&self, units: f64) {
+    /// Counts the units that a read has consumed.
+    pub fn charge(&self, units: f64) {
         let cost = Duration::try_from_secs_f64(units / self.units_per_second()).unwrap_or_default();
         let (now, mut paid_at) = (Instant::now(), self.paid_at.lock());
         *paid_at = (*paid_at).max(now.checked_sub(BURST).unwrap_or(now)) + cost;

@@ -69,6 +69,7 @@ impl<P: Processor> Held<P> {
             let mut shard = Shard {
                 id: progress.lease().shard_id,
                 is_inherited: self.is_inherited,
+                start: origin.start,
                 progress: progress.clone(),
                 pages: Mutex::new(cursor.pages()),
             };

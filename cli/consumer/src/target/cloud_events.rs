@@ -124,7 +124,7 @@ mod tests {
         let receiver = Receiver::start(&[202, 502, 502, 415]).await;
         let target = open(json!({"CloudEvents": {"Url": receiver.url}})).await.unwrap();
         let records = &[1, 2, 3].map(|number| record(number, "a"));
-        let batch = Batch { shard_id: "shard", records, event: Bytes::new() };
+        let batch = Batch { shard_id: "shard", epoch: 0, records, event: Bytes::new() };
         let Undelivered { index, failure } = target.deliver(batch).await.unwrap_err();
         assert!(matches!((index, failure), (Some(1), Failure::Unanswered(_))));
         target.probe(Bytes::new()).await.unwrap_err();

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use stator_parquet::ColumnType;
 
 /// The kind of a target, with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -52,6 +53,42 @@ pub struct FilesConfig {
     pub(super) region: Option<String>,
     pub(super) credentials_dir: Option<PathBuf>,
     pub(super) tls_dir: Option<PathBuf>,
+    pub(super) format: Option<FilesFormat>,
+    #[serde(default)]
+    pub(super) columns: Vec<DeclaredColumn>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(super) enum FilesFormat {
+    Json,
+    Parquet,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub(super) struct DeclaredColumn {
+    name: String,
+    r#type: ColumnType,
+}
+
+impl FilesConfig {
+    /// Returns the settings for the folder at `url`. Without `credentials_dir`, the keys come from the environment.
+    #[must_use]
+    pub fn new(url: &str, endpoint: Option<String>, credentials_dir: Option<PathBuf>) -> Self {
+        let tls_dir = credentials_dir.clone().filter(|folder| folder.join("ca.crt").exists());
+        Self {
+            url: Url(url.to_owned()),
+            endpoint: endpoint.map(Url),
+            credentials_dir,
+            tls_dir,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn declared(&self) -> Vec<(String, ColumnType)> {
+        self.columns.iter().map(|column| (column.name.clone(), column.r#type)).collect()
+    }
 }
 
 /// `Debug` hides it, because the path or the query of a webhook may be its secret.
@@ -84,6 +121,15 @@ impl TargetConfig {
         matches!(self, Self::Http(_))
     }
 
+    /// Returns the settings if the target keeps a copy of the table as Parquet files.
+    #[must_use]
+    pub fn parquet(&self) -> Option<&FilesConfig> {
+        match self {
+            Self::Files(config) if config.format == Some(FilesFormat::Parquet) => Some(config),
+            _ => None,
+        }
+    }
+
     /// Returns the settings that say where records arrive. They may contain a secret.
     pub(crate) fn address(&self) -> Value {
         match self {
@@ -93,7 +139,8 @@ impl TargetConfig {
                 json!(["Kafka", BTreeSet::from_iter(brokers), topic])
             }
             Self::Files(FilesConfig { url, endpoint, .. }) => {
-                json!(["Files", url.0, endpoint.as_ref().map(|url| &url.0)])
+                let kind = if self.parquet().is_some() { "Parquet" } else { "Files" };
+                json!([kind, url.0, endpoint.as_ref().map(|url| &url.0)])
             }
         }
     }

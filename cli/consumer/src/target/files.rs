@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -18,19 +18,16 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use stator_kit::task::{TaskOwner, blocking};
-use stator_object_store::{Location, Sink, SinkSettings};
 
 use super::change::{Change, fingerprint, malformed};
-use super::endpoint::parse_url;
-use super::secret::Followed;
-use super::{Failure, FilesConfig, Source};
+use super::{Failure, FilesConfig, Source, Store};
 use crate::reader::Record;
 
 /// The most that DynamoDB's sequence numbers have.
 const SEQUENCE_DIGITS: usize = 40;
 
 pub(super) struct Files {
-    store: Followed<Sink>,
+    store: Store,
     source: Source,
 }
 
@@ -53,19 +50,8 @@ impl Files {
         source: Source,
         tasks: &TaskOwner,
     ) -> Result<Self> {
-        let (location, config) = (Location::parse(&config.url.0)?, config.clone());
-        let folders = [config.credentials_dir.clone(), config.tls_dir.clone()];
-        let store = Followed::start(folders, tasks, move |[credentials, tls]| {
-            let settings = SinkSettings {
-                endpoint: config.endpoint.as_ref().map(|url| url.0.as_str()),
-                region: config.region.as_deref(),
-                credentials_dir: config.credentials_dir.as_deref(),
-                tls_dir: config.tls_dir.as_deref(),
-                check_endpoint: |url| parse_url(url).map(drop),
-            };
-            Sink::open(&location, &settings, credentials, tls)
-        });
-        Ok(Self { store: store.await?, source })
+        ensure!(config.columns.is_empty(), "Columns needs the Format PARQUET");
+        Ok(Self { store: Store::open(config, tasks).await?, source })
     }
 
     pub(super) async fn deliver(&self, shard_id: &str, records: &[Record]) -> Result<(), Failure> {
@@ -103,13 +89,14 @@ impl Files {
 
     /// Writes one file. No record is at fault when a store fails, so every failure is [`Failure::Unavailable`].
     async fn put(&self, name: &[String], file: Bytes) -> Result<(), Failure> {
-        let written = self.store.current().put(name, file).await;
-        written
-            .map_err(|reason| Failure::Unavailable(format!("cannot write to the store: {reason}")))
+        self.store
+            .put(&name.join("/"), file)
+            .await
+            .map_err(|error| Failure::Unavailable(error.to_string()))
     }
 }
 
-fn sortable_number(record: &Record) -> String {
+pub(super) fn sortable_number(record: &Record) -> String {
     format!("{:0>SEQUENCE_DIGITS$}", record.sequence_number)
 }
 

@@ -44,7 +44,8 @@ pub(super) async fn deliver(target: &Target, records: &[Record]) -> Result<Bytes
         future
     }
     let event = Bytes::from(r#"{"Records":[]}"#);
-    let outcome = sendable(target.deliver(Batch { shard_id: "shard", records, event })).await;
+    let outcome =
+        sendable(target.deliver(Batch { shard_id: "shard", epoch: 0, records, event })).await;
     outcome.map_err(|undelivered| undelivered.failure)
 }
 

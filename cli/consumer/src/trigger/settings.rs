@@ -145,6 +145,16 @@ impl Settings {
         else {
             bail!(problems.join("; "));
         };
+        ensure!(
+            on_failure.as_ref().and_then(TargetConfig::parquet).is_none(),
+            "DestinationConfig cannot have the Format PARQUET"
+        );
+        let keeps_all =
+            filter.is_empty() && rules.retries_max.is_none() && rules.age_seconds_max.is_none();
+        ensure!(
+            keeps_all || target.parquet().is_none(),
+            "PARQUET needs every change, so it excludes FilterCriteria, MaximumRetryAttempts and MaximumRecordAgeInSeconds"
+        );
         Ok(Self {
             table,
             start,
@@ -196,7 +206,7 @@ impl Settings {
     /// Whether the target marks the deletions of expired items, and so needs [`crate::target::Source::ttl_attribute`].
     #[must_use]
     pub fn marks_expiries(&self) -> bool {
-        matches!(self.target, TargetConfig::Files(_))
+        matches!(self.target, TargetConfig::Files(_)) && self.target.parquet().is_none()
     }
 }
 

@@ -23,6 +23,10 @@ const SCAN_EXAMPLES: &str = r#"Examples:
   stator scan orders --filter "status = 'open' AND total > 100" --attributes orderId,total
   stator scan orders --filter 'attribute_not_exists(`paid-at`)' --count"#;
 
+const SEARCH_EXAMPLES: &str = r#"Examples:
+  stator search docs '[0.12, -0.4, 0.9]' --limit 5
+  embed.py 'How do I restore a table?' | stator search docs --filter "lang = 'en' AND year >= 2025""#;
+
 const UPDATE_EXAMPLES: &str = r#"Examples:
   stator update orders alice o-17 --set status=paid --add version=1 --remove note
   stator update orders alice o-17 --set total:=24.90 --if "status = 'open'"
@@ -187,6 +191,34 @@ pub struct ScanOptions {
     /// Which items and attributes to print, and how.
     #[command(flatten)]
     pub list: ListOptions,
+}
+
+/// The flags of `stator search`.
+#[derive(Debug, Args)]
+#[command(after_help = SEARCH_EXAMPLES)]
+pub struct SearchOptions {
+    /// The table.
+    pub table: String,
+    /// The vector: numbers in brackets, separated by commas or spaces. Default: standard input.
+    pub vector: Option<String>,
+    /// Read the vector from a file.
+    #[arg(long, short, conflicts_with = "vector")]
+    pub file: Option<PathBuf>,
+    /// The vector index. Default: the table's only one.
+    #[arg(long, short)]
+    pub index: Option<String>,
+    /// A condition on the index's HASH and filter attributes, written as for `scan --filter`.
+    #[arg(long, value_name = "CONDITION")]
+    pub filter: Option<String>,
+    /// Only these top-level attributes, separated by commas. The vector is printed only if it is named.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub attributes: Vec<String>,
+    /// The number of results.
+    #[arg(long, visible_alias = "top-k", value_name = "ITEMS", default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub limit: u8,
+    /// The output format. A line of JSON has the members Score and Item.
+    #[arg(long, short, value_enum, default_value = "table")]
+    pub output: ItemOutput,
 }
 
 /// What `query` and `scan` share.

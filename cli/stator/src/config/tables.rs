@@ -4,13 +4,20 @@ use std::str::FromStr;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use stator_model::ScalarType;
+use stator_model::limits::VECTOR_DIMENSIONS_MAX;
+use stator_model::table::{
+    self, DistanceFunction, Projection, SearchSchemaElement, SearchSchemaElementType,
+    VectorAttribute, VectorIndex,
+};
 
 const CREATE_EXAMPLES: &str = "Examples:
   stator create-table users id
-  stator create-table orders customerId orderId --index byStatus=status,total:N --ttl expiresAt";
+  stator create-table orders customerId orderId --index byStatus=status,total:N --ttl expiresAt
+  stator create-table docs id --vector-index byText=embedding,384,cosine,hash=tenant,filter=year:N";
 
 const STREAMS: [&str; 5] = ["keys-only", "new-image", "old-image", "new-and-old-images", "off"];
-const CHANGES: [&str; 8] = [
+const CHANGES: [&str; 9] = [
+    "vector_index",
     "index",
     "delete_index",
     "capacity",
@@ -65,6 +72,9 @@ pub struct TableSettingsOptions {
     /// Add a global index that projects all attributes.
     #[arg(long, value_name = "NAME=KEY[,SORT_KEY]")]
     pub index: Vec<IndexArgument>,
+    /// Create a vector index with all attributes. The options are cosine (the default), euclidean or dot-product, hash=KEY, and several filter=KEY.
+    #[arg(long, value_name = "NAME=ATTRIBUTE,DIMENSIONS[,OPTIONS]")]
+    pub vector_index: Vec<VectorIndexArgument>,
     /// `on-demand`, or read and write capacity units such as 100,20. Global indexes without units get the table's.
     #[arg(long)]
     pub capacity: Option<Capacity>,
@@ -133,6 +143,81 @@ pub struct IndexArgument {
     pub keys: Vec<KeyArgument>,
 }
 
+/// A vector index as a flag gives it.
+#[derive(Clone, Debug)]
+pub struct VectorIndexArgument {
+    /// The index.
+    pub index: VectorIndex,
+    /// The attributes of its search schema.
+    pub keys: Vec<KeyArgument>,
+}
+
+impl FromStr for VectorIndexArgument {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const FORM: &str =
+            "write the name, the attribute and 1 to 4096 dimensions, such as byText=embedding,384";
+        let (name, parts) = text.split_once('=').ok_or(FORM)?;
+        check_index_name(name)?;
+        let mut parts = parts.split(',').map(str::trim);
+        let (Some(attribute), Some(Ok(dimensions @ 1..=VECTOR_DIMENSIONS_MAX))) =
+            (parts.next(), parts.next().map(str::parse))
+        else {
+            return Err(FORM);
+        };
+        let (mut distance_function, mut search_schema, mut keys) =
+            (DistanceFunction::Cosine, Vec::new(), Vec::new());
+        for part in parts {
+            match (part.split_once('='), part.to_ascii_lowercase().as_str()) {
+                (None, "cosine") => distance_function = DistanceFunction::Cosine,
+                (None, "euclidean") => distance_function = DistanceFunction::Euclidean,
+                (None, "dot-product" | "dot_product") => {
+                    distance_function = DistanceFunction::DotProduct
+                }
+                (Some((role @ ("hash" | "filter"), key)), _) => {
+                    let key: KeyArgument = key.parse()?;
+                    let role = if role == "hash" {
+                        SearchSchemaElementType::Hash
+                    } else {
+                        SearchSchemaElementType::InlineFilter
+                    };
+                    search_schema.push(SearchSchemaElement {
+                        attribute_name: key.name.clone(),
+                        search_schema_element_type: role,
+                    });
+                    keys.push(key);
+                }
+                _ => {
+                    return Err(
+                        "the options are cosine, euclidean, dot-product, hash=KEY and filter=KEY",
+                    );
+                }
+            }
+        }
+        let (index_name, vector_attribute) =
+            (name.to_owned(), VectorAttribute { attribute_name: attribute.to_owned() });
+        Ok(Self {
+            index: VectorIndex {
+                index_name,
+                vector_attribute,
+                dimensions,
+                distance_function,
+                projection: Projection::All,
+                search_schema,
+            },
+            keys,
+        })
+    }
+}
+
+/// The service would refuse a wrong name only after `update-table` has deleted other indexes.
+fn check_index_name(name: &str) -> Result<(), &'static str> {
+    table::is_table_name(name)
+        .then_some(())
+        .ok_or("an index name has 3 to 255 letters, digits, underscores, dots or hyphens")
+}
+
 impl FromStr for Capacity {
     type Err = &'static str;
 
@@ -170,11 +255,7 @@ impl FromStr for IndexArgument {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, keys) =
             text.split_once('=').ok_or("write the name and the key, such as byTotal=total:N")?;
-        // The service would refuse it only after `update-table` has deleted other indexes.
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-        if !(3..=255).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            return Err("an index name has 3 to 255 letters, digits, underscores, dots or hyphens");
-        }
+        check_index_name(name)?;
         let keys = keys.split(',').map(|key| key.trim().parse()).collect::<Result<_, _>>()?;
         Ok(Self { name: name.to_owned(), keys })
     }

@@ -140,6 +140,9 @@ pub struct TriggerSettingsOptions {
     /// The handler's URL, or an s3://, gs://, az:// or file:// URL for files.
     #[arg(long, required_unless_present_any = ["config", "config_json"])]
     pub url: Option<String>,
+    /// Keep a copy of the table, and its changes, as Parquet files at --url.
+    #[arg(long, requires = "url")]
+    pub parquet: bool,
     /// The most records in a batch. Default: 100, and 10000 for files.
     #[arg(long, value_name = "RECORDS")]
     pub batch_size: Option<u32>,

@@ -1,19 +1,13 @@
-//! The file that an export writes.
+//! A file with a line for each item.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
+use std::io::{BufWriter, IntoInnerError, Write as _};
 
-use anyhow::{Context as _, Result};
-use indicatif::ProgressBar;
-use serde_json::value::RawValue;
+use anyhow::{Context as _, Result, bail};
 use stator_exchange::export::ExportFormat;
 use stator_exchange::{Columns, CsvStyle, CsvWriter, write_plain_item};
-use stator_kit::task::blocking;
-use stator_model::json::{item_to_json, parse_item, parse_items};
 use stator_model::{Item, KeySchema};
-use tempfile::tempfile;
-use tokio::sync::mpsc;
 
+use super::spool::Spool;
 use crate::config::FileFormat;
 use crate::destination::{Destination, Out};
 
@@ -22,24 +16,13 @@ pub(super) struct ItemFile {
     destination: Destination,
     out: BufWriter<Out>,
     format: LineFormat,
-    items: u64,
+    line: Vec<u8>,
 }
 
 enum LineFormat {
     Typed(ExportFormat),
     Plain,
-    /// The columns are known only when all items are. Until then they wait in a file without a name.
-    Csv {
-        style: CsvStyle,
-        columns: Columns,
-        waiting: BufWriter<File>,
-    },
-}
-
-/// A whole file that does not have its name yet.
-pub(super) struct Finished {
-    destination: Destination,
-    items: u64,
+    Csv { style: CsvStyle, columns: Columns, waiting: Spool },
 }
 
 impl ItemFile {
@@ -49,11 +32,10 @@ impl ItemFile {
         keys: Option<&KeySchema>,
     ) -> Result<Self> {
         let csv = |style| -> Result<LineFormat> {
-            let waiting = tempfile().context("cannot create a temporary file")?;
-            let columns = Columns::new(
-                keys.context("CSV needs dynamodb:DescribeTable; the other formats do not")?,
-            );
-            Ok(LineFormat::Csv { style, columns, waiting: BufWriter::new(waiting) })
+            let keys = keys.context(
+                "CSV needs dynamodb:DescribeTable, and excludes --from; the other formats do not",
+            )?;
+            Ok(LineFormat::Csv { style, columns: Columns::new(keys), waiting: Spool::new()? })
         };
         let format = match format {
             FileFormat::DynamodbJson => LineFormat::Typed(ExportFormat::DynamoDbJson),
@@ -61,74 +43,39 @@ impl ItemFile {
             FileFormat::Json => LineFormat::Plain,
             FileFormat::Csv => csv(CsvStyle::Exact)?,
             FileFormat::Spreadsheet => csv(CsvStyle::Spreadsheet)?,
+            FileFormat::Parquet => bail!("Parquet has no lines"),
         };
         let out = BufWriter::with_capacity(1 << 20, destination.writer(destination.is_named_gz())?);
-        Ok(Self { destination, out, format, items: 0 })
+        Ok(Self { destination, out, format, line: Vec::new() })
     }
 
-    /// Writes pages of items, each a JSON array, until there are no more.
-    pub(super) fn write(
-        mut self,
-        mut pages: mpsc::Receiver<Box<RawValue>>,
-        bar: &ProgressBar,
-    ) -> Result<Finished> {
-        let mut line = Vec::new();
-        while let Some(page) = blocking::recv(&mut pages) {
-            let items = parse_items(page.get().as_bytes())
-                .map_err(|error| anyhow::anyhow!(error.message.unwrap_or_default()))
-                .context("the service sent an invalid item")?;
-            for item in &items {
-                line.clear();
-                self.write_item(item, &mut line)?;
-            }
-            let count = u64::try_from(items.len()).unwrap_or(u64::MAX);
-            self.items += count;
-            bar.inc(count);
-        }
-        self.finish()
-    }
-
-    fn write_item(&mut self, item: &Item, line: &mut Vec<u8>) -> Result<()> {
+    pub(super) fn write(&mut self, item: &Item) -> Result<()> {
+        self.line.clear();
         match &mut self.format {
-            LineFormat::Typed(format) => format.write_item(item, line),
+            LineFormat::Typed(format) => format.write_item(item, &mut self.line),
             LineFormat::Plain => {
-                write_plain_item(item, line);
-                line.push(b'\n');
+                write_plain_item(item, &mut self.line);
+                self.line.push(b'\n');
             }
             LineFormat::Csv { columns, waiting, .. } => {
                 columns.add(item);
-                line.extend_from_slice(&item_to_json(item));
-                line.push(b'\n');
-                waiting.write_all(line)?;
-                return Ok(());
+                return waiting.add(item);
             }
         }
-        Ok(self.out.write_all(line)?)
+        Ok(self.out.write_all(&self.line)?)
     }
 
-    fn finish(self) -> Result<Finished> {
-        let Self { destination, mut out, format, items } = self;
+    /// Returns the whole file, which does not have its name yet.
+    pub(super) fn finish(self) -> Result<Destination> {
+        let Self { destination, mut out, format, .. } = self;
         if let LineFormat::Csv { style, columns, waiting } = format {
-            let mut waiting = waiting.into_inner().map_err(io::IntoInnerError::into_error)?;
-            waiting.rewind()?;
             let mut csv = CsvWriter::new(&mut out, columns.into_names(), style)?;
-            for line in BufReader::new(waiting).split(b'\n') {
-                let item = parse_item(&line?);
-                csv.write(
-                    &item.map_err(|error| anyhow::anyhow!(error.message.unwrap_or_default()))?,
-                )?;
+            for item in waiting.into_items()? {
+                csv.write(&item?)?;
             }
             csv.finish()?;
         }
-        out.into_inner().map_err(io::IntoInnerError::into_error)?.finish()?;
-        Ok(Finished { destination, items })
-    }
-}
-
-impl Finished {
-    /// Gives the file its name. Returns the number of its items.
-    pub(super) fn publish(self) -> Result<u64> {
-        self.destination.publish()?;
-        Ok(self.items)
+        out.into_inner().map_err(IntoInnerError::into_error)?.finish()?;
+        Ok(destination)
     }
 }

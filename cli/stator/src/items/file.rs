@@ -20,7 +20,7 @@ const ITEMS_MAX: usize = 1_000;
 pub(super) struct Input {
     /// `None` for an argument.
     name: Option<String>,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
     encoding: Encoding,
 }
 
@@ -116,6 +116,7 @@ impl Input {
                 Format::Csv(CsvOptions { skip_repeated_headers: true, ..CsvOptions::default() })
             }
             Some(FileFormat::Ion) => Format::Ion,
+            Some(FileFormat::Parquet) => bail!("use the command `import` for Parquet"),
             _ => Format::AnyJson,
         };
         let requests_for = Some(table.to_owned());

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use stator_model::ErrorCode;
+use stator_model::table::IndexStatus;
 
 use super::requests::{self, Step};
 use crate::config::{CreateTableOptions, DeleteTableOptions, UpdateTableOptions};
@@ -87,6 +88,7 @@ pub(crate) async fn wait_until_active(client: &Client, table: &str) -> Result<()
         let indexes = table.indexes().filter_map(|index| index.index_status.as_ref());
         let held_up = replication_problem(&described).filter(|_| table.table_status == "UPDATING");
         let is_done = indexes.into_iter().all(|status| status == "ACTIVE")
+            && table.vector_indexes.iter().all(|index| index.index_status == IndexStatus::Active)
             && (table.table_status == "ACTIVE" || held_up.is_some());
         if let Some(problem) = held_up.filter(|_| is_done) {
             say(&format!("the table stays UPDATING: {}", harmless(problem)));

@@ -22,7 +22,12 @@ pub(super) fn create(options: &CreateTableOptions) -> Result<Vec<Step>> {
     let CreateTableOptions { table, partition_key, sort_key, local_index, settings } = options;
     let capacity = settings.capacity.unwrap_or(Capacity::OnDemand);
     let keys = || [partition_key].into_iter().chain(sort_key);
-    let index_keys = settings.index.iter().chain(local_index).flat_map(|index| &index.keys);
+    let index_keys = settings
+        .index
+        .iter()
+        .chain(local_index)
+        .flat_map(|index| &index.keys)
+        .chain(settings.vector_index.iter().flat_map(|index| &index.keys));
     let global = settings.index.iter().map(|new| index(&new.name, &new.keys, throughput(capacity)));
     let local = local_index
         .iter()
@@ -32,6 +37,7 @@ pub(super) fn create(options: &CreateTableOptions) -> Result<Vec<Step>> {
         "AttributeDefinitions": definitions(keys().chain(index_keys), &[])?,
         "GlobalSecondaryIndexes": unless_empty(global),
         "LocalSecondaryIndexes": unless_empty(local),
+        "VectorIndexes": unless_empty(settings.vector_index.iter().map(|new| json!(new.index))),
         "BillingMode": billing_mode(capacity),
         "ProvisionedThroughput": throughput(capacity),
         "StreamSpecification": settings.stream.as_deref().map(stream),
@@ -54,7 +60,9 @@ pub(super) fn update(
     let mut push =
         |request, done: &str| steps.push(step("UpdateTable", table, request, done.to_owned()));
     for name in delete_index {
-        let request = json!({"GlobalSecondaryIndexUpdates": [{"Delete": {"IndexName": name}}]});
+        let is_vector = description.vector_indexes.iter().any(|it| it.index.index_name == *name);
+        let updates = if is_vector { "VectorIndexUpdates" } else { "GlobalSecondaryIndexUpdates" };
+        let request = json!({updates: [{"Delete": {"IndexName": name}}]});
         push(request, &format!("index {name} deleted"));
     }
     let before = capacity_of(described);
@@ -72,14 +80,23 @@ pub(super) fn update(
         });
         push(request, "capacity changed");
     }
-    let keys = settings.index.iter().flat_map(|index| &index.keys);
+    let keys = settings
+        .index
+        .iter()
+        .flat_map(|index| &index.keys)
+        .chain(settings.vector_index.iter().flat_map(|index| &index.keys));
     let kept = description.indexes().filter(|index| !delete_index.contains(&index.index_name));
-    let used: Vec<_> =
-        kept.flat_map(|index| &index.key_schema).chain(&description.key_schema).collect();
+    let vectors =
+        description.vector_indexes.iter().filter(|it| !delete_index.contains(&it.index.index_name));
+    let used = kept
+        .flat_map(|index| &index.key_schema)
+        .chain(&description.key_schema)
+        .map(|key| key.attribute_name.as_str());
+    let used: Vec<_> = used.chain(vectors.flat_map(|it| it.index.search_attributes())).collect();
     // An attribute may get another type if only deleted indexes use it.
     let mut known = description.attribute_definitions.clone();
     known.retain(|AttributeDefinition { attribute_name: name, .. }| {
-        used.iter().any(|key| key.attribute_name == *name)
+        used.contains(&name.as_str())
             || !keys.clone().any(|key| key.name == *name && key.scalar_type.is_some())
     });
     let defined = definitions(keys, &known)?;
@@ -89,6 +106,12 @@ pub(super) fn update(
             "GlobalSecondaryIndexUpdates": [{"Create": index(&new.name, &new.keys, units.clone())}],
         });
         push(request, &format!("index {} created", new.name));
+    }
+    for new in &settings.vector_index {
+        let defined = definitions(&new.keys, &defined)?;
+        let request =
+            json!({"AttributeDefinitions": defined, "VectorIndexUpdates": [{"Create": new.index}]});
+        push(request, &format!("index {} created", new.index.index_name));
     }
     let present = described.get("StreamSpecification").cloned().unwrap_or_else(|| stream("off"));
     if let Some(wanted) = settings.stream.as_deref().map(stream).filter(|wanted| *wanted != present)

@@ -156,7 +156,8 @@ impl Follower<'_> {
             ttl_attribute,
         };
         let clock = Arc::clone(&self.api.clock);
-        Box::pin(Trigger::open(&self.settings, source, clock, &self.target.tasks)).await
+        Box::pin(Trigger::open(&self.settings, source, &self.state, clock, &self.target.tasks))
+            .await
     }
 
     /// Returns the TTL attribute if the target marks expiries, and other Regions can make some.

@@ -19,6 +19,7 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
         config_json,
         table,
         url,
+        parquet,
         batch_size,
         starting_position,
         filter,
@@ -42,7 +43,13 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
     if let Some(url) = url {
         let is_function = TargetConfig::of_url(&url).context("invalid --url")?.is_function();
         let kind = if is_function { "Http" } else { "Files" };
-        set("Target", json!({kind: {"Url": url}}));
+        ensure!(
+            !(parquet && is_function),
+            "--parquet needs a --url with s3://, gs://, az:// or file://"
+        );
+        let config =
+            if parquet { json!({"Url": url, "Format": "PARQUET"}) } else { json!({"Url": url}) };
+        set("Target", json!({kind: config}));
     }
     if let Some(batch_size) = batch_size {
         set("BatchSize", json!(batch_size));

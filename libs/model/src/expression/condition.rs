@@ -27,7 +27,7 @@ use super::{
 /// A parsed and checked `ConditionExpression` or `FilterExpression`.
 #[derive(Debug, Clone)]
 pub struct ConditionExpression {
-    root: Condition,
+    pub(super) root: Condition,
     /// Whether the text was written in place of legacy parameters.
     generated: bool,
 }

@@ -135,7 +135,9 @@ mod tests {
             let placeholders = Placeholders::new(&[("#n", word)], &[(":v", n("1"))]);
             let context = placeholders.context();
             let parse = |kind: ExpressionKind, name: &str| match kind {
-                ExpressionKind::Condition | ExpressionKind::Filter => {
+                ExpressionKind::Condition
+                | ExpressionKind::Filter
+                | ExpressionKind::SearchCondition => {
                     ConditionExpression::parse(kind, &format!("{name} = :v"), &context).map(drop)
                 }
                 ExpressionKind::KeyCondition => {

@@ -11,7 +11,7 @@ pub use cancel_bulk_operation::{CancelBulkOperationRequest, CancelBulkOperationR
 pub use describe_bulk_operation::{DescribeBulkOperationRequest, DescribeBulkOperationResponse};
 pub use description::{
     BulkOperationBytes, BulkOperationDescription, BulkOperationStatus, BulkOperationTableDetail,
-    BulkOperationUsage,
+    BulkOperationUsage, BulkOperationVectorBytes,
 };
 pub use list_bulk_operations::{
     BulkOperationSummary, ListBulkOperationsRequest, ListBulkOperationsResponse,

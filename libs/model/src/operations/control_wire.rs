@@ -2,6 +2,7 @@
 
 use serde::de::MapAccess;
 
+use super::member_rules::vectors::VectorWire;
 use crate::error::ApiError;
 use crate::json::read::{List, Member, Members, NewStructure};
 use crate::operations::constraints::Constraints;
@@ -41,6 +42,7 @@ pub(crate) struct ControlWire {
     pub(crate) replica_updates: Option<Vec<ReplicaUpdate>>,
     /// UpdateTable only.
     pub(crate) disassociation_protection_enabled: Option<bool>,
+    pub(super) vectors: VectorWire,
     tags: Option<Vec<TagWire>>,
     billing_mode: Option<String>,
     provisioned_throughput: Option<ThroughputWire>,
@@ -54,13 +56,8 @@ pub(crate) struct ControlWire {
 }
 
 /// The members that this version does not support.
-const NOT_SUPPORTED: [&str; 5] = [
-    "GlobalTableWitnessUpdates",
-    "VectorIndexes",
-    "VectorIndexUpdates",
-    "GlobalTableSourceArn",
-    "GlobalTableSettingsReplicationMode",
-];
+const NOT_SUPPORTED: [&str; 3] =
+    ["GlobalTableWitnessUpdates", "GlobalTableSourceArn", "GlobalTableSettingsReplicationMode"];
 
 impl Members for ControlWire {
     fn member<'de, A: MapAccess<'de>>(
@@ -83,6 +80,7 @@ impl Members for ControlWire {
             "GlobalSecondaryIndexUpdates" => {
                 self.global_secondary_index_updates = value.structures()?;
             }
+            "VectorIndexes" | "VectorIndexUpdates" => self.vectors.0.member(name, value)?,
             "BillingMode" => self.billing_mode = value.text()?,
             "ProvisionedThroughput" => self.provisioned_throughput = value.new_structure()?,
             "OnDemandThroughput" => self.on_demand_throughput = value.new_structure()?,

@@ -19,6 +19,7 @@ use crate::operations::index_rules::check_indexes_together;
 use crate::operations::policy_document::PolicyResource;
 use crate::operations::resource_policy::check_policy;
 use crate::operations::tag_rules::check_tags;
+use crate::table::VectorIndex;
 use crate::table::{
     AttributeDefinition, BillingMode, KeySchemaElement, NewGlobalSecondaryIndex,
     NewLocalSecondaryIndex, OnDemandThroughput, ProvisionedThroughput, SseSpecification,
@@ -83,6 +84,7 @@ impl CreateTableRequest {
             warm_throughput: common.warm_throughput,
             local_secondary_indexes,
             global_secondary_indexes,
+            vector_indexes: wire.vectors.0.vector_indexes("VectorIndexes")?.unwrap_or_default(),
             stream_view_type: check_stream(common.stream_specification)?,
             sse_specification: common.sse_specification.filter(|sse| sse.enabled),
             table_class: wire.table_class()?.unwrap_or_default(),
@@ -117,6 +119,8 @@ impl CreateTableRequest {
             local_secondary_indexes: Vec<NewLocalSecondaryIndex>,
             #[serde(skip_serializing_if = "Vec::is_empty")]
             global_secondary_indexes: Vec<NewGlobalSecondaryIndex>,
+            #[serde(skip_serializing_if = "<[VectorIndex]>::is_empty")]
+            vector_indexes: &'a [VectorIndex],
             billing_mode: BillingMode,
             #[serde(skip_serializing_if = "Option::is_none")]
             provisioned_throughput: Option<ProvisionedThroughput>,
@@ -151,6 +155,7 @@ impl CreateTableRequest {
                 .iter()
                 .map(NewGlobalSecondaryIndex::from)
                 .collect(),
+            vector_indexes: &settings.vector_indexes,
             billing_mode: settings.billing_mode,
             provisioned_throughput: settings.provisioned_throughput,
             on_demand_throughput: settings.on_demand_throughput,

@@ -14,6 +14,7 @@ use crate::operations::expressions::ExpressionUse;
 use crate::operations::legacy::{
     ConditionWire, Conditions, ExpectedWire, UpdateWire, check_attributes_to_get, check_filter,
 };
+use crate::value::AttributeValue;
 use crate::value::{Item, check_attribute_name};
 use crate::wording;
 
@@ -37,6 +38,9 @@ pub(crate) struct DataWire {
     pub(crate) projection_expression: Option<String>,
     pub(crate) filter_expression: Option<String>,
     pub(crate) key_condition_expression: Option<String>,
+    pub(crate) search_condition_expression: Option<String>,
+    pub(crate) search_vector: Option<Vec<AttributeValue>>,
+    pub(crate) top_k: Option<i64>,
     pub(crate) expression_attribute_names: Option<BTreeMap<String, String>>,
     pub(crate) expression_attribute_values: Option<Item>,
     pub(crate) return_values: Option<String>,
@@ -167,6 +171,7 @@ impl DataWire {
             ("ProjectionExpression", &self.projection_expression),
             ("FilterExpression", &self.filter_expression),
             ("KeyConditionExpression", &self.key_condition_expression),
+            ("SearchConditionExpression", &self.search_condition_expression),
         ]
         .into_iter()
         .filter(|(member, _)| self.accepts(member))
@@ -261,6 +266,9 @@ impl Members for DataWire {
             "ProjectionExpression" => self.projection_expression = value.text()?,
             "FilterExpression" => self.filter_expression = value.text()?,
             "KeyConditionExpression" => self.key_condition_expression = value.text()?,
+            "SearchConditionExpression" => self.search_condition_expression = value.text()?,
+            "SearchVector" => self.search_vector = value.read(List(Value::TOP))?,
+            "TopK" => self.top_k = value.integer()?,
             "ExpressionAttributeNames" => {
                 self.expression_attribute_names = names(value.read(MapOf(Text))?);
             }

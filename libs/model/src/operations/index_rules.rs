@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::vector_rules;
 use crate::error::ApiError;
 use crate::key::KeyAttribute;
 use crate::limits;
@@ -225,11 +226,7 @@ pub(crate) fn check_indexes_together(settings: &TableSettings) -> Result<(), Api
     let local = &settings.local_secondary_indexes;
     let global = &settings.global_secondary_indexes;
     let mut seen: Vec<&str> = Vec::with_capacity(local.len() + global.len());
-    let names = local
-        .iter()
-        .map(|index| index.index_name.as_str())
-        .chain(global.iter().map(|index| index.index_name.as_str()));
-    for name in names {
+    for name in settings.index_names() {
         if seen.contains(&name) {
             return Err(duplicate_index(name));
         }
@@ -247,12 +244,15 @@ pub(crate) fn check_indexes_together(settings: &TableSettings) -> Result<(), Api
             limits::GLOBAL_INDEXES_MAX
         )));
     }
+    vector_rules::check(settings)?;
     let projections = local
         .iter()
         .map(|index| &index.projection)
         .chain(global.iter().map(|index| &index.projection));
-    let projected: usize =
-        projections.map(|projection| projection.non_key_attributes().len()).sum();
+    let projected: usize = projections
+        .map(|projection| projection.non_key_attributes().len())
+        .chain(settings.vector_indexes.iter().map(vector_rules::projected_count))
+        .sum();
     if projected > limits::NON_KEY_ATTRIBUTES_TOTAL_MAX {
         return Err(ApiError::invalid_parameter(format!(
             "Number of projected attributes in all indexes exceeds limit of {}, number of projected \

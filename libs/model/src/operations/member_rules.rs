@@ -16,6 +16,7 @@ use crate::operations::name::Operation;
 mod classes;
 mod members;
 mod tables;
+pub(super) mod vectors;
 
 /// The service's rule for one member of a structure.
 #[derive(Debug)]

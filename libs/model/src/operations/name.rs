@@ -188,6 +188,7 @@ impl Operation {
                 | Operation::DeleteItem
                 | Operation::Query
                 | Operation::Scan
+                | Operation::SearchVectors
                 | Operation::BatchGetItem
                 | Operation::BatchWriteItem
                 | Operation::UpdateTimeToLive
@@ -259,7 +260,7 @@ mod tests {
             assert_eq!(Operation::from_target(&operation.target()), Some(*operation));
             assert_eq!(Operation::from_name(operation.as_str()), Some(*operation));
         }
-        assert_eq!(Operation::ALL.iter().filter(|operation| operation.is_built()).count(), 53);
+        assert_eq!(Operation::ALL.iter().filter(|operation| operation.is_built()).count(), 54);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The operations that are not built, on global tables, streams to Kinesis and vectors.
+//! The operations that are not built, on global tables and streams to Kinesis.
 //!
 //! Their requests are checked like the service checks them, with its errors. Tools ask every account for its global tables
 //! and the like. They get the true answer that there are none. Only a request to make something is refused as not
@@ -33,17 +33,8 @@ impl UnbuiltRequest {
             Operation::DescribeKinesisStreamingDestination
             | Operation::DisableKinesisStreamingDestination
             | Operation::EnableKinesisStreamingDestination
-            | Operation::SearchVectors
             | Operation::UpdateKinesisStreamingDestination => self.given.text("TableName"),
             _ => None,
-        }
-    }
-
-    /// The error if that table does not exist.
-    pub fn table_not_found(&self, name: &str) -> ApiError {
-        match self.operation {
-            Operation::SearchVectors => ApiError::not_found(),
-            _ => ApiError::table_not_found(name),
         }
     }
 

@@ -12,6 +12,7 @@ use crate::operations::control_wire::{
 };
 use crate::operations::create_table::CreateTableResponse;
 use crate::operations::index_rules::{check_defined_once, new_global_index};
+use crate::table::VectorIndexUpdate;
 use crate::table::{
     AttributeDefinition, BillingMode, GlobalSecondaryIndexUpdate, IndexCapacityUpdate, IndexName,
     OnDemandThroughput, ProvisionedThroughput, SseSpecification, StreamSpecification, TableClass,
@@ -42,6 +43,8 @@ pub struct UpdateTableRequest {
     pub warm_throughput: Option<WarmThroughput>,
     /// The changes of global indexes, in order. At most one of them makes or removes an index.
     pub global_secondary_index_updates: Vec<GlobalSecondaryIndexUpdate>,
+    /// The one element that `VectorIndexUpdates` may have.
+    pub vector_index_update: Option<VectorIndexUpdate>,
     /// Whether the table has a stream, and with which images.
     pub stream_specification: Option<StreamSpecification>,
     /// Whether the table is encrypted under a key of KMS.
@@ -84,6 +87,7 @@ impl UpdateTableRequest {
         for (at, update) in replica_updates.iter().enumerate() {
             update.constrain(at + 1, &mut constraints);
         }
+        wire.vectors.constrain(&mut constraints);
         constraints.finish()?;
         let mut request = UpdateTableRequest {
             table_name,
@@ -93,6 +97,7 @@ impl UpdateTableRequest {
             on_demand_throughput: common.on_demand_throughput,
             warm_throughput: common.warm_throughput,
             global_secondary_index_updates: Vec::new(),
+            vector_index_update: wire.vectors.update()?,
             stream_specification: common.stream_specification,
             sse_specification: common.sse_specification,
             table_class: wire.table_class()?,
@@ -119,9 +124,25 @@ impl UpdateTableRequest {
         check_limits(request.on_demand_throughput, true, None)?;
         wire.check_sse()?;
         request.global_secondary_index_updates = index_updates(updates)?;
+        if request.online_indexes().count() > 1 {
+            return Err(one_online_index_at_a_time());
+        }
         check_stream_update(request.stream_specification)?;
         wire.check_supported()?;
         Ok(request)
+    }
+
+    /// Returns the name of each index that the request creates or deletes, and whether it deletes it.
+    pub fn online_indexes(&self) -> impl Iterator<Item = (&str, bool)> {
+        let global = self.global_secondary_index_updates.iter().filter_map(|update| match update {
+            GlobalSecondaryIndexUpdate::Create(new) => Some((new.index_name.as_str(), false)),
+            GlobalSecondaryIndexUpdate::Delete(old) => Some((old.index_name.as_str(), true)),
+            GlobalSecondaryIndexUpdate::Update(_) => None,
+        });
+        global.chain(self.vector_index_update.iter().map(|update| match update {
+            VectorIndexUpdate::Create(new) => (new.index_name.as_str(), false),
+            VectorIndexUpdate::Delete(old) => (old.index_name.as_str(), true),
+        }))
     }
 
     /// Whether the request has no setting.
@@ -174,6 +195,8 @@ impl UpdateTableRequest {
             warm_throughput: Option<WarmThroughput>,
             #[serde(skip_serializing_if = "<[GlobalSecondaryIndexUpdate]>::is_empty")]
             global_secondary_index_updates: &'a [GlobalSecondaryIndexUpdate],
+            #[serde(skip_serializing_if = "<[VectorIndexUpdate]>::is_empty")]
+            vector_index_updates: &'a [VectorIndexUpdate],
             #[serde(skip_serializing_if = "Option::is_none")]
             stream_specification: Option<StreamSpecification>,
             #[serde(rename = "SSESpecification", skip_serializing_if = "Option::is_none")]
@@ -195,6 +218,7 @@ impl UpdateTableRequest {
             on_demand_throughput: self.on_demand_throughput,
             warm_throughput: self.warm_throughput,
             global_secondary_index_updates: &self.global_secondary_index_updates,
+            vector_index_updates: self.vector_index_update.as_slice(),
             stream_specification: self.stream_specification,
             sse_specification: self.sse_specification.as_ref(),
             table_class: self.table_class,
@@ -254,11 +278,6 @@ fn index_updates(
                  {name}"
             )));
         }
-    }
-    let online =
-        updates.iter().filter(|update| !matches!(update, GlobalSecondaryIndexUpdate::Update(_)));
-    if online.count() > 1 {
-        return Err(one_online_index_at_a_time());
     }
     Ok(updates)
 }

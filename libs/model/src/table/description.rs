@@ -57,6 +57,9 @@ pub struct TableDescription {
     /// Global indexes; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub global_secondary_indexes: Vec<GlobalSecondaryIndexDescription>,
+    /// The vector indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vector_indexes: Vec<super::VectorIndexDescription>,
     /// The stream's settings; absent while it is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream_specification: Option<StreamSpecification>,
@@ -351,6 +354,11 @@ impl TableSettings {
                 .iter()
                 .map(|index| describe_global(index, self.billing_mode, &facts))
                 .collect(),
+            vector_indexes: self
+                .vector_indexes
+                .iter()
+                .map(|index| index.describe(&facts))
+                .collect(),
             stream_specification: self.stream_view_type.map(StreamSpecification::enabled),
             latest_stream_arn: facts
                 .latest_stream_label
@@ -395,6 +403,7 @@ impl TableDescription {
         self.key_schema = Vec::new();
         self.local_secondary_indexes = Vec::new();
         self.global_secondary_indexes = Vec::new();
+        self.vector_indexes = Vec::new();
         self.warm_throughput = None;
         self
     }

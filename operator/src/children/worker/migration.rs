@@ -1,6 +1,8 @@
 //! Translates a `Migration` into the command `stator migrate run`.
 
-use super::{Delivery, SecretUse, Workload, cluster_authority, cluster_variables, secret_folder};
+use super::{
+    Delivery, Duty, SecretUse, Workload, cluster_authority, cluster_variables, secret_folder,
+};
 use crate::{
     children::secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
     crd::{Migration, StorageCluster},
@@ -70,6 +72,7 @@ pub fn workload(migration: &Migration, remote: Remote<'_>, cluster: &StorageClus
     args.extend(spec.full_comparison.then(|| "--full-comparison".to_owned()));
     args.extend(spec.finish.then(|| "--finish".to_owned()));
     Workload {
+        duty: Duty::Consumer,
         replicas: 1,
         args,
         variables,

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{Delivery, SecretUse, Workload, cluster_variables, secret_folder};
+use super::{Delivery, Duty, SecretUse, Workload, cluster_variables, secret_folder};
 use crate::{
     crd::{StorageCluster, Trigger},
     names::WorkerNames,
@@ -41,7 +41,14 @@ pub fn workload(trigger: &Trigger, table_name: &str, cluster: &StorageCluster) -
         format!("--paused={}", spec.paused),
     ];
     args.extend(spec.replay_from.iter().map(|time| format!("--replay-from={time}")));
-    Workload { replicas: spec.workers, args, variables, secrets, resources: spec.resources.clone() }
+    Workload {
+        duty: Duty::Consumer,
+        replicas: spec.workers,
+        args,
+        variables,
+        secrets,
+        resources: spec.resources.clone(),
+    }
 }
 
 /// Capitalises all field names. A field `xSecretName` becomes `XDir`, the folder of that Secret.

@@ -57,12 +57,21 @@ impl WorkerAccess {
     pub fn of_trigger(trigger: &Trigger, tables: &[Table]) -> Option<Self> {
         let name = Some(&trigger.spec.table);
         let table = tables.iter().find(|table| table.metadata.name.as_ref() == name)?;
+        let copies = trigger
+            .spec
+            .target
+            .files
+            .as_ref()
+            .is_some_and(|it| it.format.as_deref() == Some("PARQUET"));
         Some(Self {
             object: trigger.metadata.clone(),
             names: WorkerNames::of_trigger(trigger),
             cluster: table.spec.storage_cluster().to_owned(),
             table: table.spec.table_name.clone(),
-            table_actions: vec!["DescribeTable", "DescribeTimeToLive"],
+            table_actions: vec![
+                "DescribeTable",
+                if copies { "Scan" } else { "DescribeTimeToLive" },
+            ],
             stream_actions: STREAM.to_vec(),
             reads_scaling: false,
             keeps_state: true,

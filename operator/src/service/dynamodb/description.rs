@@ -2,6 +2,8 @@
 
 use serde::Deserialize;
 
+use crate::crd::vector_index::{SearchSchemaElement, VectorAttribute, VectorIndex};
+use crate::plan::table_changes::ServiceVectorIndex;
 use crate::{
     crd::table::{
         AttributeDefinition, KeySchemaElement, OnDemandThroughput, Projection,
@@ -44,6 +46,7 @@ pub(super) struct Description {
     table_size_bytes: i64,
     global_secondary_indexes: Vec<Index>,
     local_secondary_indexes: Vec<Index>,
+    vector_indexes: Vec<Vectors>,
     stream_specification: Option<Stream>,
     latest_stream_arn: Option<String>,
     latest_stream_label: Option<String>,
@@ -93,6 +96,33 @@ struct Index {
     provisioned_throughput: Units,
     on_demand_throughput: Option<Bounds>,
     warm_throughput: Warm,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Vectors {
+    index_name: String,
+    index_status: String,
+    vector_attribute: VectorAttribute,
+    dimensions: i32,
+    distance_function: String,
+    projection: ProjectionMembers,
+    search_schema: Option<Vec<SearchSchemaElement>>,
+}
+
+impl From<Vectors> for ServiceVectorIndex {
+    fn from(described: Vectors) -> Self {
+        let ProjectionMembers { projection_type, non_key_attributes } = described.projection;
+        let index = VectorIndex {
+            index_name: described.index_name,
+            vector_attribute: described.vector_attribute,
+            dimensions: described.dimensions,
+            distance_function: described.distance_function,
+            projection: Projection { projection_type, non_key_attributes },
+            search_schema: described.search_schema,
+        };
+        Self { index, status: described.index_status }
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -289,6 +319,7 @@ impl From<Description> for ServiceTable {
             size_bytes: table.table_size_bytes,
             global_secondary_indexes: indexes(table.global_secondary_indexes),
             local_secondary_indexes: indexes(table.local_secondary_indexes),
+            vector_indexes: table.vector_indexes.into_iter().map(Vectors::into).collect(),
             stream_view_type: table
                 .stream_specification
                 .filter(|stream| stream.stream_enabled)

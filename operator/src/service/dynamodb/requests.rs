@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::crd::vector_index::VectorIndex;
 use crate::{
     crd::{
         TableSpec,
@@ -44,6 +45,7 @@ pub(super) fn create_request(spec: &TableSpec) -> Value {
             })
         }),
     );
+    set("VectorIndexes", list(spec.vector_indexes.as_deref(), vector_index));
     let stream = spec.stream_specification.as_ref().filter(|stream| {
         // A stream that is off needs no member.
         stream.stream_enabled == Some(true)
@@ -134,6 +136,13 @@ fn update_request(change: &TableChange) -> Value {
             "AttributeDefinitions": definitions(attribute_definitions),
             "GlobalSecondaryIndexUpdates": [{"Create": global_index(index)}],
         }),
+        TableChange::CreateVectorIndex { index, attribute_definitions } => json!({
+            "AttributeDefinitions": definitions(attribute_definitions),
+            "VectorIndexUpdates": [{"Create": vector_index(index)}],
+        }),
+        TableChange::DeleteVectorIndex(name) => {
+            json!({"VectorIndexUpdates": [{"Delete": {"IndexName": name}}]})
+        }
         TableChange::DeleteIndex(name) => {
             json!({"GlobalSecondaryIndexUpdates": [{"Delete": {"IndexName": name}}]})
         }
@@ -213,6 +222,21 @@ fn global_index(index: &GlobalSecondaryIndex) -> Value {
         ("ProvisionedThroughput", index.provisioned_throughput.as_ref().map(throughput)),
         ("OnDemandThroughput", index.on_demand_throughput.as_ref().map(on_demand)),
         ("WarmThroughput", index.warm_throughput.map(warm)),
+    ])
+}
+
+fn vector_index(index: &VectorIndex) -> Value {
+    let schema = list(
+        index.search_schema.as_deref(),
+        |it| json!({"AttributeName": it.attribute_name, "SearchSchemaElementType": it.search_schema_element_type}),
+    );
+    object([
+        ("IndexName", Some(json!(index.index_name))),
+        ("VectorAttribute", Some(json!({"AttributeName": index.vector_attribute.attribute_name}))),
+        ("Dimensions", Some(json!(index.dimensions))),
+        ("DistanceFunction", Some(json!(index.distance_function))),
+        ("Projection", Some(projection(Some(&index.projection)))),
+        ("SearchSchema", schema),
     ])
 }
 

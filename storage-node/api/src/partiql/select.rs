@@ -129,7 +129,7 @@ impl<'a> Source<'a> {
             // The error of Query would name the index.
             return Err(ApiError::validation("The table does not have the specified index"));
         }
-        let index = read_source::index(table, index, consistent)?;
+        let index = read_source::index(table, index, consistent, read_source::Reading::Scan)?;
         let schema = match index {
             Some(index) => index.single_key_schema(),
             None => Some(table.key_schema.clone()),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use stator_model::table::DistanceFunction;
 use stator_model::table::StreamViewType;
 use stator_table::keys::StorageId;
 
@@ -17,6 +18,35 @@ pub enum ProjectionRow {
     KeysOnly,
     /// The keys and these attributes.
     Include(Vec<String>),
+    /// The entries hold a vector, which makes a [`GlobalIndexRow`] a vector index. Since format level 4.
+    Vector(Box<VectorRow>),
+}
+
+/// What the entries of a vector index hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VectorRow {
+    /// `VectorAttribute`.
+    pub attribute: String,
+    /// `Dimensions`.
+    pub dimensions: u16,
+    /// `DistanceFunction`.
+    pub distance: DistanceFunction,
+    /// `SearchSchema`. Its HASH attribute is also in [`GlobalIndexRow::hash_keys`].
+    pub search_schema: Vec<KeyRow>,
+    /// `NonKeyAttributes`: empty for `KEYS_ONLY`, and `None` for `ALL`.
+    pub projected: Option<Vec<String>>,
+}
+
+impl ProjectionRow {
+    /// Returns the `NonKeyAttributes`: empty for `KEYS_ONLY`, and `None` for `ALL`.
+    pub fn names(&self) -> Option<&[String]> {
+        match self {
+            Self::All => None,
+            Self::KeysOnly => Some(&[]),
+            Self::Include(names) => Some(names),
+            Self::Vector(vector) => vector.projected.as_deref(),
+        }
+    }
 }
 
 /// A local secondary index.
@@ -85,6 +115,16 @@ pub struct GlobalIndexRow {
     pub billing: IndexBillingRow,
     /// Ascending, covering the whole hash space.
     pub partitions: Vec<PartitionRow>,
+}
+
+impl GlobalIndexRow {
+    /// Returns the settings of a vector index. `None` for a global secondary index.
+    pub fn vector(&self) -> Option<&VectorRow> {
+        match &self.projection {
+            ProjectionRow::Vector(vector) => Some(vector),
+            _ => None,
+        }
+    }
 }
 
 /// `StreamViewType`.

@@ -114,7 +114,7 @@ pub struct TableRow {
     pub attribute_definitions: Vec<KeyRow>,
     /// They never change.
     pub local_indexes: Vec<LocalIndexRow>,
-    /// Including those that are being deleted.
+    /// Global secondary indexes and vector indexes, including those that are being deleted.
     pub global_indexes: Vec<GlobalIndexRow>,
     /// The present stream and earlier ones, oldest first. Only the last one can be enabled.
     pub streams: Vec<StreamRow>,
@@ -135,6 +135,11 @@ pub struct TableRow {
 }
 
 impl TableRow {
+    /// Returns the global indexes that are not vector indexes. Only those have capacity and contributor insights.
+    pub fn global_secondary_indexes(&self) -> impl Iterator<Item = &GlobalIndexRow> {
+        self.global_indexes.iter().filter(|index| index.vector().is_none())
+    }
+
     /// Whether no change of the table is in progress that needs the same partitions from its beginning to its end.
     pub fn is_at_rest(&self) -> bool {
         let rests = |status| matches!(status, IndexStatusRow::Active | IndexStatusRow::Updating);

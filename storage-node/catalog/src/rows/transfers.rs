@@ -120,8 +120,13 @@ pub struct WrittenBytesRow {
     pub table: u64,
     /// By name.
     pub local_indexes: BTreeMap<String, u64>,
-    /// By name.
+    /// By name. That of a vector index follows [`Self::VECTOR_PREFIX`].
     pub global_indexes: BTreeMap<String, u64>,
+}
+
+impl WrittenBytesRow {
+    /// Marks a vector index. No index name has a slash.
+    pub const VECTOR_PREFIX: &str = "vector/";
 }
 
 impl Row for TransferRow {

@@ -16,13 +16,18 @@ impl Table {
         self.rules.get_or_init(|| {
             let settings = &self.row.settings;
 
-            let indexes = self.local_indexes.iter().chain(&self.global_indexes).map(|index| {
-                let key = KeyAttributes {
-                    partition: index.hash_keys.clone(),
-                    sort: index.range_keys.clone(),
-                };
-                (index.name.clone(), key)
-            });
+            let indexes = self
+                .local_indexes
+                .iter()
+                .chain(&self.global_indexes)
+                .filter(|index| index.vector.is_none())
+                .map(|index| {
+                    let key = KeyAttributes {
+                        partition: index.hash_keys.clone(),
+                        sort: index.range_keys.clone(),
+                    };
+                    (index.name.clone(), key)
+                });
 
             TableRules {
                 arn: self.arn.clone(),

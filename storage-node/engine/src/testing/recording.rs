@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::Watches;
 use crate::*;
 
 /// Rows that were put into engines: keyspace, key and value.
@@ -91,6 +92,10 @@ impl Engine for RecordingEngine {
 
     fn persist(&self) -> Result<(), EngineError> {
         self.inner.persist()
+    }
+
+    fn watches(&self) -> Option<&Watches> {
+        self.inner.watches()
     }
 
     fn flushed(&self) -> Option<Box<dyn EngineSnapshot>> {

@@ -29,6 +29,7 @@ impl Fixture {
             hash_keys: vec![attribute("pk")],
             range_keys: vec![attribute("l")],
             projection: Projection::KeysOnly,
+            vector: None,
             table_key: KeySchema {
                 partition_key: attribute("pk"),
                 sort_key: Some(attribute("sk")),

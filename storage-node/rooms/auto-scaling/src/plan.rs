@@ -94,7 +94,7 @@ pub(super) fn provisioning(state: &CatalogState, resource: &Resource) -> Provisi
     let mut is_ready = row.status == TableStatusRow::Active;
     let mut capacity = Capacity { read: row.billing.read_units, write: row.billing.write_units };
     if let Some(name) = &resource.index {
-        let Some(index) = row.global_indexes.iter().find(|index| index.name == *name) else {
+        let Some(index) = row.global_secondary_indexes().find(|index| index.name == *name) else {
             return Provisioning::Missing;
         };
         is_ready &= !matches!(index.status, IndexStatusRow::Creating | IndexStatusRow::Deleting);

@@ -280,8 +280,8 @@ impl GlobalTables {
         })?;
         if origin == Some(Origin::Log) {
             let units = write_units(
-                old.map_or(0, |old| old.size_bytes),
-                new.as_ref().map_or(0, item_size_bytes),
+                led.table.item_rules().metered_stored_bytes(old),
+                led.table.item_rules().metered_bytes(new.as_ref()),
             );
             self.throughput.count_replicated_write(&led.table, units, &writes.index_units);
             let all_units = (units, writes.index_units.as_slice());

@@ -77,7 +77,7 @@ pub fn plan_global(
         }
         Order::FollowSettings { table, state: other } => {
             let table = active(state, &table)?;
-            follow_settings(planner, table, &global_of(table)?, &other, counters)?
+            follow_settings(planner, state, table, &global_of(table)?, &other, counters)?
         }
         Order::MarkOutdated { table, incarnation } => {
             let table = active(state, &table)?;

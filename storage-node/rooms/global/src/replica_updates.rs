@@ -227,7 +227,7 @@ impl GlobalPlanner<'_> {
         let mut by_index = if is_new { BTreeMap::new() } else { held.by_index.clone() };
         for index in &replica.global_secondary_indexes {
             let name = index.index_name.clone().unwrap_or_default();
-            if !table.row.global_indexes.iter().any(|held| held.name == name) {
+            if !table.row.global_secondary_indexes().any(|held| held.name == name) {
                 return Err(ApiError::invalid_parameter(format!(
                     "The table has no global secondary index {name}"
                 )));

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use stator_catalog::CatalogState;
 use stator_catalog::Table;
 use stator_catalog::rows::global::{
     BILLING_SETTING, GlobalRow, INDEX_CAPACITY_PREFIX, INDEX_SETTING_PREFIX, OverridesRow,
@@ -13,12 +14,14 @@ use stator_catalog::rows::global::{
 use stator_catalog::rows::{CountersRow, TableRow, TtlRow};
 use stator_model::error::ApiError;
 use stator_model::operations::CreateTableRequest;
+use stator_model::table::VectorIndex;
 use stator_model::table::{
     AttributeDefinition, GlobalSecondaryIndex, OnDemandThroughput, ProvisionedThroughput,
     SseSpecification, TableClass, TableSettings,
 };
 use stator_tables::describe::chosen_settings;
 use stator_tables::plan::Planner;
+use stator_tables::plan::check_vector_level;
 
 use super::protocol::ReplicaState;
 
@@ -102,6 +105,10 @@ fn shared_values(state: &ReplicaState) -> BTreeMap<String, String> {
         );
         values.insert(format!("index {}", index.index_name), value);
     }
+    for index in &settings.vector_indexes {
+        let value = serde_json::to_string(&index.normalized()).unwrap_or_default();
+        values.insert(format!("index {}", index.index_name), value);
+    }
     values
 }
 
@@ -153,6 +160,7 @@ fn newer_settings(
 /// Skips a setting that cannot be applied, and returns its error only if no other step is possible.
 pub(super) fn follow_settings(
     planner: Planner<'_>,
+    state: &CatalogState,
     table: &Table,
     global: &GlobalRow,
     other: &ReplicaState,
@@ -162,7 +170,8 @@ pub(super) fn follow_settings(
     let mut newer = newer_settings(&table.row, global, other);
     // A new index may fit only after another is gone.
     newer.sort_by_key(|(name, _)| {
-        name.strip_prefix(INDEX_SETTING_PREFIX).map(|index| index_named(&theirs, index).is_some())
+        name.strip_prefix(INDEX_SETTING_PREFIX)
+            .map(|index| theirs.index_names().any(|name| name == index))
     });
     let step = |setting: Option<&(String, StampRow)>| {
         let (mut row, mut settings, mut global) =
@@ -180,6 +189,7 @@ pub(super) fn follow_settings(
         apply_overrides(&mut global, &mut settings);
         fit_billing_mode(&mut settings, &theirs);
         define_attributes(&mut settings);
+        check_vector_level(&settings, state)?;
         // The indexes of two Regions may be too many together, or give one attribute two types.
         parse(&to_request(TableSettings { warm_throughput: None, ..settings.clone() })).map_err(
             |error| {
@@ -207,6 +217,9 @@ fn follow_setting(
 ) {
     if let Some(index) = name.strip_prefix(INDEX_SETTING_PREFIX) {
         let capacity = format!("{INDEX_CAPACITY_PREFIX}{index}");
+        if !follow_vector_index(settings, theirs, index) {
+            return;
+        }
         let wanted = index_named(theirs, index);
         let is_same = |held: &GlobalSecondaryIndex| {
             wanted.is_some_and(|wanted| {
@@ -222,7 +235,7 @@ fn follow_setting(
             Some(true) => {}
             Some(false) => {
                 settings.global_secondary_indexes.retain(|held| held.index_name != index);
-                if wanted.is_some() {
+                if theirs.index_names().any(|name| name == index) {
                     // The next step adds the other index of this name.
                     return;
                 }
@@ -243,6 +256,26 @@ fn follow_setting(
             with_write_limit(settings.on_demand_throughput, theirs.on_demand_throughput);
     }
     stamps.insert(name.to_owned(), stamp.clone());
+}
+
+/// Adds or deletes the vector index `name`. Returns `false` if a later step has to add another index of this name.
+fn follow_vector_index(settings: &mut TableSettings, theirs: &TableSettings, name: &str) -> bool {
+    let find = |settings: &TableSettings| {
+        settings.vector_indexes.iter().find(|index| index.index_name == name).cloned()
+    };
+    match (find(settings), find(theirs)) {
+        (Some(held), Some(wanted)) if held.normalized() == wanted.normalized() => {}
+        (Some(_), _) => {
+            settings.vector_indexes.retain(|index| index.index_name != name);
+            return theirs.index_names().all(|other| other != name);
+        }
+        (None, Some(wanted)) if index_named(settings, name).is_none() => {
+            settings.attribute_definitions.extend_from_slice(&theirs.attribute_definitions);
+            settings.vector_indexes.push(wanted);
+        }
+        (None, _) => {}
+    }
+    true
 }
 
 fn index_named<'a>(settings: &'a TableSettings, name: &str) -> Option<&'a GlobalSecondaryIndex> {
@@ -358,12 +391,19 @@ fn define_attributes(settings: &mut TableSettings) {
         .key_schema
         .attributes()
         .chain(indexes.flat_map(|schema| schema.partition_keys.iter().chain(&schema.sort_keys)));
-    settings.attribute_definitions.clear();
-    for key in keys {
-        let definition = AttributeDefinition {
-            attribute_name: key.name.clone(),
-            attribute_type: key.scalar_type,
-        };
+    let mut searched = std::mem::take(&mut settings.attribute_definitions);
+    searched.retain(|defined| {
+        settings
+            .vector_indexes
+            .iter()
+            .flat_map(VectorIndex::search_attributes)
+            .any(|name| name == defined.attribute_name)
+    });
+    let keys = keys.map(|key| AttributeDefinition {
+        attribute_name: key.name.clone(),
+        attribute_type: key.scalar_type,
+    });
+    for definition in keys.chain(searched) {
         if !settings.attribute_definitions.contains(&definition) {
             settings.attribute_definitions.push(definition);
         }

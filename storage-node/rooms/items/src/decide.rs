@@ -184,7 +184,12 @@ pub fn decide<'a>(
     };
     let mut evaluated = match evaluated {
         Ok(evaluated) => evaluated,
-        Err(EvaluateError::Api(error)) => return Ok(refuse_by_item(error, old.as_ref())),
+        Err(EvaluateError::Api(error)) => {
+            return Ok(refuse_by_item(
+                error,
+                led.table.item_rules().metered_stored_bytes(old.as_ref()),
+            ));
+        }
         Err(EvaluateError::Invalid(error)) => return refuse(Why::Invalid, error),
         Err(EvaluateError::Stored(problem)) => return Err(problem.into()),
     };
@@ -303,9 +308,9 @@ fn refuse<'a>(why: Why, error: ApiError) -> Result<Verdict<'a>, Refusal> {
 }
 
 /// A failed condition costs as much as writing the item that it was evaluated on.
-fn refuse_by_item<'a>(error: ApiError, old: Option<&StoredItem>) -> Verdict<'a> {
+fn refuse_by_item<'a>(error: ApiError, size: usize) -> Verdict<'a> {
     let is_condition = error.code == ErrorCode::ConditionalCheckFailedException;
-    let size = old.map_or(0, |stored| stored.size_bytes);
+
     let units = if is_condition { write_units(size, 0) } else { 0.0 };
     Verdict::Refused(Refused { why: Why::Item, error: Unconfirmed::new(error), units })
 }

@@ -65,7 +65,7 @@ impl Items {
         item: Option<&StoredItem>,
         consistent: bool,
     ) {
-        let size = item.map_or(0, |item| item.size_bytes);
+        let size = table.item_rules().metered_stored_bytes(item);
         let units = read_units(size, consistent);
         self.throughput.charge(table, Usage::Read, partition, units);
         self.throughput.hot_keys.count_key(table, key, Access::Read(units));

@@ -152,7 +152,7 @@ impl Survey {
             let limits = |provisioned: [u64; 2], most| limits(own.on_demand, provisioned, most);
             let most = [own.max_read_request_units, own.max_write_request_units];
             all.push((name, "", limits([own.read_units, own.write_units], most)));
-            for index in &table.row.global_indexes {
+            for index in table.row.global_secondary_indexes() {
                 let (index, its) = (index.name.as_str(), &index.billing);
                 let most = [its.max_read_request_units, its.max_write_request_units];
                 all.push((name, index, limits([its.read_units, its.write_units], most)));

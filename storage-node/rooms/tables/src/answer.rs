@@ -24,6 +24,9 @@ pub fn describe_as_creating(description: &mut TableDescription, settings: &Table
         index.index_status = IndexStatus::Creating;
         index.warm_throughput = None;
     }
+    for index in &mut description.vector_indexes {
+        index.index_status = IndexStatus::Creating;
+    }
 }
 
 /// Keeps the settings from `before` that DynamoDB reports until the new ones are in force. Only things that the change takes out
@@ -103,14 +106,11 @@ fn describe_index_as_updating(
 /// Whether the table is `UPDATING` during the change. Changes of deletion protection, encryption, limits, warm throughput and
 /// the capacity of an index leave it `ACTIVE`.
 pub(super) fn takes_the_table(request: &UpdateTableRequest) -> bool {
-    let takes_by_index = |update: &GlobalSecondaryIndexUpdate| {
-        !matches!(update, GlobalSecondaryIndexUpdate::Update(_))
-    };
     request.billing_mode.is_some()
         || request.provisioned_throughput.is_some()
         || request.stream_specification.is_some()
         || request.table_class.is_some()
-        || request.global_secondary_index_updates.iter().any(takes_by_index)
+        || request.online_indexes().next().is_some()
 }
 
 /// Describes the limits of on-demand throughput.

@@ -15,6 +15,7 @@ use stator_model::table::{
 };
 
 use super::capacity_plan::{decreases_today, warm_of, warm_row};
+use super::describe_index::vector_index;
 use super::describe_index::{facts, global_index, local_index};
 use super::{Tables, stream_plan};
 
@@ -41,11 +42,13 @@ impl Tables {
 pub fn chosen_settings(table: &Table) -> TableSettings {
     let mut settings = described_settings(table);
     let row = &table.row;
-    settings.global_secondary_indexes.retain(|index| {
+    let stays = |name: &str| {
         row.global_indexes
             .iter()
-            .any(|held| held.name == index.index_name && held.status != IndexStatusRow::Deleting)
-    });
+            .any(|held| held.name == name && held.status != IndexStatusRow::Deleting)
+    };
+    settings.global_secondary_indexes.retain(|index| stays(&index.index_name));
+    settings.vector_indexes.retain(|index| stays(&index.index_name));
     settings
 }
 
@@ -69,9 +72,9 @@ fn described_settings(table: &Table) -> TableSettings {
             .iter()
             .map(|index| local_index(index, &row.partition_key))
             .collect(),
+        vector_indexes: row.global_indexes.iter().filter_map(vector_index).collect(),
         global_secondary_indexes: row
-            .global_indexes
-            .iter()
+            .global_secondary_indexes()
             .map(|index| global_index(index, on_demand))
             .collect(),
         stream_view_type: stream_plan::view_type(row),
@@ -133,7 +136,9 @@ pub fn table_description(table: &Table, now_millis: u64, sizes: &Sizes) -> Table
         row.billing.last_decrease_millis,
         today(""),
     );
-    for (index, held) in description.global_secondary_indexes.iter_mut().zip(&row.global_indexes) {
+    for (index, held) in
+        description.global_secondary_indexes.iter_mut().zip(row.global_secondary_indexes())
+    {
         add_changes(
             &mut index.provisioned_throughput,
             held.billing.last_increase_millis,

@@ -5,6 +5,9 @@ use stator_model::key::KeyAttribute;
 use stator_model::table::{
     GlobalSecondaryIndex, IndexFacts, IndexKeySchema, IndexStatus, LocalSecondaryIndex, Projection,
 };
+use stator_model::table::{
+    SearchSchemaElement, SearchSchemaElementType, VectorAttribute, VectorIndex,
+};
 
 use super::capacity_plan::warm_of;
 use super::describe::{provisioned, scalar_type, upper_limits};
@@ -39,9 +42,31 @@ pub(super) fn global_index(row: &GlobalIndexRow, on_demand: bool) -> GlobalSecon
     }
 }
 
+/// Returns `None` for a global secondary index.
+pub(super) fn vector_index(row: &GlobalIndexRow) -> Option<VectorIndex> {
+    let vector = row.vector()?;
+    let element = |key: &KeyRow| SearchSchemaElement {
+        attribute_name: key.name.clone(),
+        search_schema_element_type: if row.hash_keys.contains(key) {
+            SearchSchemaElementType::Hash
+        } else {
+            SearchSchemaElementType::InlineFilter
+        },
+    };
+    Some(VectorIndex {
+        index_name: row.name.clone(),
+        vector_attribute: VectorAttribute { attribute_name: vector.attribute.clone() },
+        dimensions: vector.dimensions,
+        distance_function: vector.distance,
+        projection: projection(&row.projection),
+        search_schema: vector.search_schema.iter().map(element).collect(),
+    })
+}
+
 /// Status of a global index. `Backfilling` becomes true when all partitions of the table know of the index.
 pub(super) fn facts(row: &GlobalIndexRow, readers_settled: bool) -> IndexFacts {
     let (index_status, backfilling) = match row.status {
+        IndexStatusRow::Creating if row.vector().is_some() => (IndexStatus::Creating, None),
         IndexStatusRow::Creating => (IndexStatus::Creating, Some(false)),
         IndexStatusRow::Backfilling => (IndexStatus::Creating, Some(readers_settled)),
         IndexStatusRow::Active => (IndexStatus::Active, None),
@@ -56,9 +81,9 @@ fn attribute(row: &KeyRow) -> KeyAttribute {
 }
 
 fn projection(row: &ProjectionRow) -> Projection {
-    match row {
-        ProjectionRow::All => Projection::All,
-        ProjectionRow::KeysOnly => Projection::KeysOnly,
-        ProjectionRow::Include(names) => Projection::Include(names.clone()),
+    match row.names() {
+        None => Projection::All,
+        Some([]) => Projection::KeysOnly,
+        Some(names) => Projection::Include(names.to_vec()),
     }
 }

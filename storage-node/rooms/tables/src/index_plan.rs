@@ -1,16 +1,19 @@
 //! Planning how secondary indexes are created, changed and deleted. Pure.
 
+use stator_catalog::CatalogState;
+use stator_catalog::rows::VectorRow;
 use stator_catalog::rows::{
     CountersRow, GlobalIndexRow, IndexBillingRow, IndexStatusRow, KeyRow, LocalIndexRow,
     ProjectionRow, TableRow,
 };
+use stator_formats::{FormatLevel, needs_level};
 use stator_model::error::ApiError;
 use stator_model::key::KeyAttribute;
 use stator_model::operations::{UpdateTableRequest, one_online_index_at_a_time};
 use stator_model::table::{
-    BillingMode, GlobalSecondaryIndex, GlobalSecondaryIndexUpdate, LocalSecondaryIndex, Projection,
-    TableSettings,
+    BillingMode, GlobalSecondaryIndex, LocalSecondaryIndex, Projection, TableSettings,
 };
+use stator_model::table::{SearchSchemaElementType, VectorIndex};
 use stator_table::keys::StorageId;
 
 use super::capacity_plan::take_index_capacity;
@@ -32,6 +35,7 @@ impl Planner<'_> {
             let made = self.global_row(index, IndexStatusRow::Active, counters);
             row.global_indexes.push(made);
         }
+        self.add_vector_indexes(row, settings, IndexStatusRow::Active, counters);
     }
 
     /// Changes the global indexes of `row` to those in `settings`. Returns whether the table's changes have other readers now, so
@@ -53,6 +57,7 @@ impl Planner<'_> {
                 .find(|index| index.index_name == held.name);
             match wanted {
                 Some(wanted) => take_index_capacity(&mut held.billing, wanted, self.now_millis),
+                None if settings.index_names().any(|name| name == held.name) => {}
                 None => {
                     held.status = IndexStatusRow::Deleting;
                     row.settings.contributor_insights.remove(&held.name);
@@ -70,7 +75,49 @@ impl Planner<'_> {
                 readers_changed = true;
             }
         }
-        readers_changed
+        self.add_vector_indexes(row, settings, IndexStatusRow::Backfilling, counters)
+            || readers_changed
+    }
+
+    /// Adds the vector indexes that `row` lacks. Returns whether there was one.
+    fn add_vector_indexes(
+        self,
+        row: &mut TableRow,
+        settings: &TableSettings,
+        status: IndexStatusRow,
+        counters: &mut CountersRow,
+    ) -> bool {
+        let before = row.global_indexes.len();
+        for index in &settings.vector_indexes {
+            if row.global_indexes.iter().any(|held| {
+                held.name == index.index_name && held.status != IndexStatusRow::Deleting
+            }) {
+                continue;
+            }
+            let VectorIndex { index_name, vector_attribute, search_schema, projection, .. } = index;
+            let defined =
+                |name: &str| row.attribute_definitions.iter().find(|key| key.name == name).cloned();
+            let hash = search_schema
+                .iter()
+                .filter(|it| it.search_schema_element_type == SearchSchemaElementType::Hash);
+            row.global_indexes.push(GlobalIndexRow {
+                name: index_name.clone(),
+                storage_id: take_storage_id(counters),
+                hash_keys: hash.filter_map(|it| defined(&it.attribute_name)).collect(),
+                range_keys: Vec::new(),
+                projection: ProjectionRow::Vector(Box::new(VectorRow {
+                    attribute: vector_attribute.attribute_name.clone(),
+                    dimensions: index.dimensions,
+                    distance: index.distance_function,
+                    search_schema: index.search_attributes().filter_map(defined).collect(),
+                    projected: projection_row(projection).names().map(Vec::from),
+                })),
+                status,
+                billing: IndexBillingRow::default(),
+                partitions: self.partitions(BillingMode::PayPerRequest, counters),
+            });
+        }
+        row.global_indexes.len() > before
     }
 
     fn global_row(
@@ -107,15 +154,8 @@ pub(super) fn check_one_online(
     row: &TableRow,
     request: &UpdateTableRequest,
 ) -> Result<(), ApiError> {
-    let online = request
-        .global_secondary_index_updates
-        .iter()
-        .find(|update| !matches!(update, GlobalSecondaryIndexUpdate::Update(_)));
-    let Some(online) = online else { return Ok(()) };
-    let removed = match online {
-        GlobalSecondaryIndexUpdate::Delete(name) => Some(name.index_name.as_str()),
-        _ => None,
-    };
+    let Some((name, is_deletion)) = request.online_indexes().next() else { return Ok(()) };
+    let removed = is_deletion.then_some(name);
     let in_flight = row.global_indexes.iter().any(|index| match index.status {
         IndexStatusRow::Active | IndexStatusRow::Updating => false,
         IndexStatusRow::Backfilling => removed != Some(index.name.as_str()),
@@ -125,6 +165,17 @@ pub(super) fn check_one_online(
         return Err(one_online_index_at_a_time());
     }
     Ok(())
+}
+
+/// Refuses vector indexes below their format level, because an earlier release could not read the table's row.
+///
+/// # Errors
+/// A ValidationException that says how to raise the level.
+pub fn check_vector_level(settings: &TableSettings, state: &CatalogState) -> Result<(), ApiError> {
+    if settings.vector_indexes.is_empty() || state.formats.level >= FormatLevel::VECTORS {
+        return Ok(());
+    }
+    Err(needs_level("vector indexes", FormatLevel::VECTORS, state.formats.level))
 }
 
 fn take_storage_id(counters: &mut CountersRow) -> StorageId {

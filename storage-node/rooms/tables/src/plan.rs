@@ -25,6 +25,7 @@ use super::answer::{describe_as_creating, describe_as_updating, takes_the_table}
 use super::capacity_plan::count_changes;
 use super::describe::{definition_row, key_rows, take_settings};
 use super::index_plan::check_one_online;
+pub use super::index_plan::check_vector_level;
 use super::stream_plan::take_stream;
 use super::unsupported::UnsupportedSettings;
 use super::{quotas, replicas};
@@ -94,6 +95,7 @@ impl Planner<'_> {
             return Err(in_use(format!("Table already exists: {name}")));
         }
         quotas::check_table_count(self.quotas, state)?;
+        check_vector_level(&settings, state)?;
         check_quotas(&settings, None, self.quotas.table_units, &cluster.region)?;
         let mut other_settings = SettingsRow::default();
         if let Some(policy) = resource_policy {
@@ -223,6 +225,7 @@ impl Planner<'_> {
         let described_before = table_description(table, self.now_millis, self.sizes);
         let settings = request.apply(&before)?;
         replicas::check_stream_stays(&table.row, &settings)?;
+        check_vector_level(&settings, state)?;
         check_quotas(&settings, Some(&before), self.quotas.table_units, &cluster.region)?;
         let mut row = table.row.clone();
         count_changes(&mut row, &before, &settings, self.now_millis)?;

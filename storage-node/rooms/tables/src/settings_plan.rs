@@ -239,7 +239,7 @@ fn check_index(table: &Table, index_name: Option<&str>) -> Result<(), ApiError> 
     let Some(name) = index_name else {
         return Ok(());
     };
-    if table.row.global_indexes.iter().any(|index| index.name == name) {
+    if table.row.global_secondary_indexes().any(|index| index.name == name) {
         return Ok(());
     }
     Err(ApiError::new(

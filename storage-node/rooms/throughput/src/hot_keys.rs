@@ -17,6 +17,7 @@ use stator_model::capacity::write_units;
 use stator_model::key::PrimaryKey;
 use stator_model::memcomparable;
 use stator_model::value::{Item, item_size_bytes};
+use stator_table::IndexKind;
 use stator_table::keys::{KeyRange, PREFIX_LEN, StorageId, after_prefix, hash_of, position_of_key};
 use stator_table::{IndexDefinition, IndexUnits, StoredItem};
 
@@ -113,9 +114,13 @@ impl HotKeys {
         if !is_any_enabled(table) {
             return;
         }
-        let local: f64 = index_units.iter().filter(|arm| arm.is_local).map(|arm| arm.units).sum();
+        let local: f64 = index_units
+            .iter()
+            .filter(|arm| arm.kind == IndexKind::Local)
+            .map(|arm| arm.units)
+            .sum();
         self.count_item(table, engine_key, Access::Written(units + local));
-        for arm in index_units.iter().filter(|arm| !arm.is_local) {
+        for arm in index_units.iter().filter(|arm| arm.kind == IndexKind::Global) {
             self.count_entries(table, &arm.name, images, Access::Written(arm.units));
         }
     }

@@ -18,6 +18,7 @@ use stator_core::options::PartitionLimits;
 use stator_core::room::Room;
 use stator_model::error::{ApiError, Usage};
 use stator_replication::{GroupId, PartitionId};
+use stator_table::IndexKind;
 use stator_table::IndexUnits;
 use stator_throttle::{Consumer, Limits, Throttle, Throttling};
 use tokio::time::Instant;
@@ -146,7 +147,7 @@ impl Throughput {
     ) -> Result<(), ApiError> {
         index_units
             .iter()
-            .filter(|arm| !arm.is_local)
+            .filter(|arm| arm.kind == IndexKind::Global)
             .try_for_each(|arm| self.admit_index(table, &arm.name, Usage::Write, partition))
     }
 
@@ -158,9 +159,13 @@ impl Throughput {
         table_units: f64,
         index_units: &[IndexUnits],
     ) {
-        let local: f64 = index_units.iter().filter(|arm| arm.is_local).map(|arm| arm.units).sum();
+        let local: f64 = index_units
+            .iter()
+            .filter(|arm| arm.kind == IndexKind::Local)
+            .map(|arm| arm.units)
+            .sum();
         self.charge(table, Usage::Write, partition, table_units + local);
-        for arm in index_units.iter().filter(|arm| !arm.is_local) {
+        for arm in index_units.iter().filter(|arm| arm.kind == IndexKind::Global) {
             self.charge_index(table, &arm.name, Usage::Write, partition, arm.units);
         }
     }
@@ -172,9 +177,13 @@ impl Throughput {
         table_units: f64,
         index_units: &[IndexUnits],
     ) {
-        let local: f64 = index_units.iter().filter(|arm| arm.is_local).map(|arm| arm.units).sum();
+        let local: f64 = index_units
+            .iter()
+            .filter(|arm| arm.kind == IndexKind::Local)
+            .map(|arm| arm.units)
+            .sum();
         self.cluster.metrics.consumed(table, Usage::Write, table_units + local);
-        for arm in index_units.iter().filter(|arm| !arm.is_local) {
+        for arm in index_units.iter().filter(|arm| arm.kind == IndexKind::Global) {
             self.cluster.metrics.consumed_of_index(table, &arm.name, Usage::Write, arm.units);
         }
     }

@@ -17,7 +17,7 @@ use stator_group::transaction_rows::LockedChange;
 use stator_items::decide::{Asker, Refused, Verdict, Why, decide};
 use stator_items::write_message::from_message;
 use stator_model::error::{ApiError, CancellationReason};
-use stator_model::value::{Item, item_size_bytes};
+use stator_model::value::Item;
 use stator_replication::Cause;
 use stator_table::codec::{attributes_to_bytes, decode_attributes};
 use stator_table::evaluate::Mutation;
@@ -169,8 +169,8 @@ impl Transactions {
             } else {
                 None
             };
-        let old_size = allowed.old.as_ref().map_or(0, |stored| stored.size_bytes);
-        let new_size = allowed.mutation.item().map_or(0, item_size_bytes);
+        let old_size = table.item_rules().metered_stored_bytes(allowed.old.as_ref());
+        let new_size = table.item_rules().metered_bytes(allowed.mutation.item());
         self.throughput.traffic.wrote(partition.partition_id, key, new_size);
         let size_bytes = u32::try_from(old_size.max(new_size)).unwrap_or(u32::MAX);
         Ok(Ok(Decided {

@@ -97,7 +97,7 @@ impl Transactions {
             items.push(self.items.open(table, &key, version.item, deadline).await?);
         }
         for ((table, key), item) in keys.iter().zip(&items) {
-            let size = item.as_ref().map_or(0, |stored| stored.size_bytes);
+            let size = table.item_rules().metered_stored_bytes(item.as_ref());
             if let Ok(partition) = table.partition_for(key) {
                 let units = 2.0 * read_units(size, true);
                 self.throughput.charge(table, Usage::Read, partition.partition_id, units);

@@ -10,7 +10,7 @@ use stator_exchange::export::{ExportKeys, ExportType};
 use stator_model::error::ApiError;
 use stator_model::operations::{
     BulkOperationArn, BulkOperationBytes, BulkOperationDescription, BulkOperationStatus,
-    BulkOperationUsage, ExportDescription, ExportPeriod, ExportStatus,
+    BulkOperationUsage, BulkOperationVectorBytes, ExportDescription, ExportPeriod, ExportStatus,
     ExportTableToPointInTimeRequest, ImportStatus, ImportTableDescription, ImportTableRequest,
     JobId, StartBulkPutItemsRequest, TableJob,
 };
@@ -178,6 +178,14 @@ pub(crate) fn bulk_put_description(
 
 fn usage(table_name: &str, written: &WrittenBytesRow) -> BulkOperationUsage {
     let WrittenBytesRow { table, local_indexes, global_indexes } = written;
+    let (mut global_indexes, mut vector_indexes) =
+        (global_indexes.clone(), std::collections::BTreeMap::new());
+    global_indexes.retain(|name, bytes| {
+        let Some(name) = name.strip_prefix(WrittenBytesRow::VECTOR_PREFIX) else { return true };
+        vector_indexes
+            .insert(name.to_owned(), BulkOperationVectorBytes { bulk_put_vector_bytes: *bytes });
+        false
+    });
     let of_indexes = |indexes: &std::collections::BTreeMap<String, u64>| {
         let indexes = indexes.iter();
         let bytes = |bytes: &u64| BulkOperationBytes { bulk_put_bytes: *bytes };
@@ -189,6 +197,7 @@ fn usage(table_name: &str, written: &WrittenBytesRow) -> BulkOperationUsage {
         bulk_put_bytes: table + all.sum::<u64>(),
         table: BulkOperationBytes { bulk_put_bytes: *table },
         local_secondary_indexes: of_indexes(local_indexes),
-        global_secondary_indexes: of_indexes(global_indexes),
+        global_secondary_indexes: of_indexes(&global_indexes),
+        vector_indexes,
     }
 }

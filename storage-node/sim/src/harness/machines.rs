@@ -437,6 +437,7 @@ impl TestNodes {
             tasks: owner,
             throttling: Throttling::Off,
             unsupported_settings: UnsupportedSettings::Store,
+            vector_cache_bytes: 1 << 20,
             index_wait: Duration::ZERO,
             keys: self.key_source(node_id),
             // The tables of simulations are small, and their encryption must take many steps.

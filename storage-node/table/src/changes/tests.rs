@@ -23,6 +23,7 @@ fn index(is_local: bool) -> IndexDefinition {
         hash_keys: vec![attribute(if is_local { "pk" } else { "g" })],
         range_keys: vec![attribute("r")],
         projection: Projection::Include(["p".to_owned()].into()),
+        vector: None,
         table_key: schema(),
     }
 }

@@ -246,6 +246,7 @@ fn an_update_that_copies_an_empty_value_into_an_index_key_is_invalid() {
         hash_keys: vec![KeyAttribute { name: "g".to_owned(), scalar_type: ScalarType::S }],
         range_keys: Vec::new(),
         projection: Projection::All,
+        vector: None,
         table_key: schema(),
     }];
     let rules = ItemRules { key: &key, local: &[], global: &global };

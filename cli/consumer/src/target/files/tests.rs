@@ -84,7 +84,7 @@ async fn a_retry_replaces_its_file_and_other_records_never_do() {
         assert_eq!(names(store.path()).len(), files);
     }
     let records = &[1, 2, 4].map(|number| record(number, "b"));
-    let batch = crate::target::Batch { shard_id: "other", records, event: Bytes::new() };
+    let batch = crate::target::Batch { epoch: 0, shard_id: "other", records, event: Bytes::new() };
     target.deliver(batch).await.unwrap();
     assert_eq!(names(store.path()).len(), 3);
 }

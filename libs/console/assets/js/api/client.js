@@ -147,7 +147,7 @@ function protocolOf(operation) {
 }
 
 const mayWrite = (operation, { Statement = "" }) =>
-  !/^(Get|List|Describe|Query|Scan)/.test(operation) && !/^select/i.test(Statement);
+  !/^(Get|List|Describe|Query|Scan|Search)/.test(operation) && !/^select/i.test(Statement);
 
 const ENTITIES = { lt: "<", gt: ">", amp: "&", quot: '"', apos: "'" };
 

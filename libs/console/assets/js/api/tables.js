@@ -98,8 +98,8 @@ export async function describeFully(client, TableName, signal) {
   return { description, table, recovery, unknown };
 }
 
-export const isChanging = ({ TableStatus, GlobalSecondaryIndexes = [] }) =>
-  [TableStatus, ...GlobalSecondaryIndexes.map(({ IndexStatus }) => IndexStatus)].some((status) =>
+export const isChanging = ({ TableStatus, GlobalSecondaryIndexes = [], VectorIndexes = [] }) =>
+  [TableStatus, ...[...GlobalSecondaryIndexes, ...VectorIndexes].map(({ IndexStatus }) => IndexStatus)].some((status) =>
     status?.endsWith("ING"),
   );
 

@@ -12,6 +12,7 @@ import { metricsTab } from "../tables/metrics-tab.js";
 import { settingsTab } from "../tables/settings-tab.js";
 import { streamTab } from "../tables/stream-tab.js";
 import { usageTab } from "../tables/usage-tab.js";
+import { vectorsTab } from "../tables/vectors-tab.js";
 import { fill, h } from "../ui/dom.js";
 import { CLOSED, keyLabel, pageHeader, statusBadge } from "../ui/parts.js";
 import { emptyState, errorNotice, loaded, notice, poll } from "../ui/states.js";
@@ -19,6 +20,7 @@ import { emptyState, errorNotice, loaded, notice, poll } from "../ui/states.js";
 const TABS = new Map([
   ["items", ["Items", itemsTab]],
   ["indexes", ["Indexes", indexesTab]],
+  ["vectors", ["Vectors", vectorsTab]],
   ["stream", ["Stream", streamTab]],
   ["metrics", ["Metrics", metricsTab]],
   ["hot-keys", ["Hot keys", hotKeysTab]],
@@ -28,10 +30,10 @@ const TABS = new Map([
   ["settings", ["Settings", settingsTab]],
 ]);
 
-const states = ({ TableStatus, GlobalSecondaryIndexes = [] }) =>
+const states = ({ TableStatus, GlobalSecondaryIndexes = [], VectorIndexes = [] }) =>
   [
     TableStatus,
-    ...GlobalSecondaryIndexes.map(({ IndexStatus, Backfilling }) => `${IndexStatus} ${Backfilling}`),
+    ...[...GlobalSecondaryIndexes, ...VectorIndexes].map((index) => `${index.IndexStatus} ${index.Backfilling}`),
   ].join();
 
 export function tablePage(page, name, wantedTab) {
@@ -73,7 +75,7 @@ export function tablePage(page, name, wantedTab) {
       fill(details, statusBadge(TableStatus), keyLabel(table.partitionKey), table.sortKey && keyLabel(table.sortKey));
     showStatus(description);
     // Drawing the tab anew would end a search, or the following of a stream.
-    const mustRedraw = description.TableStatus === "CREATING" || ["indexes", "settings"].includes(tab);
+    const mustRedraw = description.TableStatus === "CREATING" || ["indexes", "vectors", "settings"].includes(tab);
     const watching = new AbortController();
     const watch = async () => {
       const now = await describeTable(client, name, signal).catch((error) => {

@@ -68,6 +68,7 @@ export function manifestNote({ table, description, unknown }) {
     description.GlobalSecondaryIndexes?.some(
       ({ KeySchema }) => KeySchema.filter(({ KeyType }) => KeyType === "HASH").length > 1 || KeySchema.length > 2,
     ) && "keys of several attributes",
+    description.VectorIndexes && "vector indexes",
     unknown.timeToLive && "TTL",
     unknown.recovery && "recovery",
     unknown.tags && "tags",

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::operations::time_to_live::{TimeToLiveDescription, TimeToLiveStatus};
+use crate::table::VectorIndex;
 use crate::table::{
     BillingMode, KeySchemaElement, NewGlobalSecondaryIndex, NewLocalSecondaryIndex,
     OnDemandThroughput, OnDemandThroughputDescription, ProvisionedThroughput,
@@ -109,6 +110,9 @@ pub struct SourceTableFeatureDetails {
     /// Global indexes, without warm throughput.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub global_secondary_indexes: Vec<NewGlobalSecondaryIndex>,
+    /// The vector indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vector_indexes: Vec<VectorIndex>,
     /// The stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream_description: Option<StreamSpecification>,
@@ -164,6 +168,7 @@ impl SourceTableFeatureDetails {
         SourceTableFeatureDetails {
             local_secondary_indexes: local.collect(),
             global_secondary_indexes: global.collect(),
+            vector_indexes: table.vector_indexes.iter().map(|it| it.index.clone()).collect(),
             stream_description: table.stream_specification,
             time_to_live_description: time_to_live.map(|attribute| TimeToLiveDescription {
                 time_to_live_status: TimeToLiveStatus::Enabled,

@@ -11,6 +11,7 @@ use crate::json::write::Object;
 use crate::operations::index_rules::check_indexes_together;
 use crate::operations::job_errors::invalid_request;
 use crate::operations::member_rules::Given;
+use crate::table::VectorIndex;
 use crate::table::{
     BillingMode, GlobalSecondaryIndex, IndexKeySchema, KeySchemaElement, LocalSecondaryIndex,
     NewGlobalSecondaryIndex, NewLocalSecondaryIndex, OnDemandThroughput, Projection,
@@ -41,14 +42,14 @@ pub struct TableOverrides {
     /// The local indexes to restore. They may have new names.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_secondary_index_override: Option<Vec<NewLocalSecondaryIndex>>,
+    /// The vector indexes to restore; `None` for all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vector_index_override: Option<Vec<VectorIndex>>,
 }
 
 impl TableOverrides {
     /// The overrides in a request.
     pub(super) fn of(given: &Given) -> Result<TableOverrides, ApiError> {
-        if given.structures("VectorIndexOverride").is_some_and(|indexes| !indexes.is_empty()) {
-            return Err(ApiError::not_supported("VectorIndexOverride"));
-        }
         let global = given.structures("GlobalSecondaryIndexOverride");
         let local = given.structures("LocalSecondaryIndexOverride");
         Ok(TableOverrides {
@@ -62,6 +63,7 @@ impl TableOverrides {
             local_secondary_index_override: local
                 .map(|indexes| indexes.iter().map(local_override).collect())
                 .transpose()?,
+            vector_index_override: given.vector_indexes("VectorIndexOverride")?,
         })
     }
 
@@ -76,6 +78,7 @@ impl TableOverrides {
         object.optional("GlobalSecondaryIndexOverride", global);
         let local = self.local_secondary_index_override.as_ref();
         object.optional("LocalSecondaryIndexOverride", local);
+        object.optional("VectorIndexOverride", self.vector_index_override.as_ref());
     }
 
     /// The settings of a new table that is restored from one with the settings `source`.
@@ -107,6 +110,7 @@ impl TableOverrides {
             warm_throughput: None,
             local_secondary_indexes: self.local_indexes(source)?,
             global_secondary_indexes: self.global_indexes(source, billing)?,
+            vector_indexes: self.vector_indexes(source)?,
             stream_view_type: None,
             sse_specification: match &self.sse_specification_override {
                 Some(sse) => Some(sse.clone()).filter(|sse| sse.enabled),
@@ -135,6 +139,17 @@ impl TableOverrides {
                 is_same(&held.key_schema, &index.key_schema, &held.projection, &index.projection)
             })?;
             Ok(LocalSecondaryIndex { index_name: index.index_name.clone(), ..held })
+        };
+        wanted.iter().map(restore).collect()
+    }
+
+    fn vector_indexes(&self, source: &TableSettings) -> Result<Vec<VectorIndex>, ApiError> {
+        let mut left = source.vector_indexes.clone();
+        let Some(wanted) = &self.vector_index_override else {
+            return Ok(left);
+        };
+        let restore = |index: &VectorIndex| {
+            take(&mut left, &index.index_name, |held| held.normalized() == index.normalized())
         };
         wanted.iter().map(restore).collect()
     }

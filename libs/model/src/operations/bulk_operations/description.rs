@@ -100,6 +100,17 @@ pub struct BulkOperationUsage {
     /// Bytes in each global index, by its name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub global_secondary_indexes: BTreeMap<String, BulkOperationBytes>,
+    /// Bytes in each vector index, by its name. They are not part of `bulk_put_bytes`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub vector_indexes: BTreeMap<String, BulkOperationVectorBytes>,
+}
+
+/// Bytes that a bulk operation wrote to a vector index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct BulkOperationVectorBytes {
+    /// The bytes.
+    pub bulk_put_vector_bytes: u64,
 }
 
 /// Bytes that a bulk operation wrote.

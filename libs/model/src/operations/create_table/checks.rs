@@ -53,6 +53,7 @@ pub(super) fn constrain(wire: &ControlWire) -> Result<Checked, ApiError> {
             })
             .collect()
     });
+    wire.vectors.constrain(&mut constraints);
     constraints.finish()?;
     Ok(Checked { common, definitions: definitions(given), key, local, global })
 }
@@ -124,8 +125,7 @@ pub(super) fn check_definitions_used(settings: &TableSettings) -> Result<(), Api
     if all_used && definitions.len() == used.len() {
         return Ok(());
     }
-    let without_indexes =
-        settings.local_secondary_indexes.is_empty() && settings.global_secondary_indexes.is_empty();
+    let without_indexes = settings.index_names().next().is_none();
     Err(ApiError::invalid_parameter(if without_indexes {
         "Number of attributes in KeySchema does not exactly match number of attributes defined in \
          AttributeDefinitions"

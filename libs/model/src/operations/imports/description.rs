@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ImportTableRequest, InputFormat, InputFormatOptions};
 use crate::operations::s3::{InputCompressionType, S3BucketSource};
+use crate::table::VectorIndex;
 use crate::table::{
     AttributeDefinition, BillingMode, KeySchemaElement, NewGlobalSecondaryIndex,
     OnDemandThroughput, ProvisionedThroughput, SseSpecification, TableSettings,
@@ -113,6 +114,9 @@ pub struct TableCreationParameters {
     /// Global indexes. A table that is imported has no local ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub global_secondary_indexes: Vec<NewGlobalSecondaryIndex>,
+    /// The vector indexes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vector_indexes: Vec<VectorIndex>,
 }
 
 impl TableCreationParameters {
@@ -127,6 +131,7 @@ impl TableCreationParameters {
             on_demand_throughput: settings.on_demand_throughput,
             sse_specification: settings.sse_specification.clone(),
             global_secondary_indexes: indexes.iter().map(NewGlobalSecondaryIndex::from).collect(),
+            vector_indexes: settings.vector_indexes.clone(),
         }
     }
 }

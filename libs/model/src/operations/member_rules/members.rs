@@ -11,8 +11,7 @@ use super::classes::{
     HEX_BLOCKS, INCREMENTAL_EXPORT, INDEX_AUTO_SCALING, INPUT_FORMAT_OPTIONS, INPUT_S3,
     LOCAL_INDEX, ON_DEMAND, OUTPUT_S3, REPLICA, REPLICA_AUTO_SCALING, REPLICA_SETTINGS,
     REPLICA_UPDATE, S3_BUCKET, S3_BUCKET_OWNER, S3_BUCKET_SOURCE, S3_SSE_ALGORITHM, SSE,
-    TABLE_CREATION, THROUGHPUT, UNITS, UNREAD, UPDATE_KINESIS_STREAMING_CONFIGURATION,
-    VECTOR_INDEX,
+    TABLE_CREATION, THROUGHPUT, UNITS, UPDATE_KINESIS_STREAMING_CONFIGURATION, VECTOR_INDEX,
 };
 use super::{Kind, Rule, optional, required};
 use crate::operations::name::Operation;
@@ -40,7 +39,7 @@ pub(super) fn of(operation: Operation) -> &'static [Rule] {
         Operation::ListImports => LIST_IMPORTS,
         Operation::RestoreTableFromBackup => RESTORE_FROM_BACKUP,
         Operation::RestoreTableToPointInTime => RESTORE_TO_POINT_IN_TIME,
-        Operation::SearchVectors => SEARCH_VECTORS,
+
         Operation::StartBulkPutItems => START_BULK_PUT_ITEMS,
         Operation::UpdateGlobalTable => UPDATE_GLOBAL_TABLE,
         Operation::UpdateGlobalTableSettings => UPDATE_GLOBAL_TABLE_SETTINGS,
@@ -170,18 +169,6 @@ const IMPORT_TABLE: &[Rule] = &[
     required("InputFormat", Word("[CSV, ION, DYNAMODB_JSON]")),
     optional("ClientToken", CLIENT_TOKEN),
     required("TableCreationParameters", One(&TABLE_CREATION)),
-];
-
-const SEARCH_VECTORS: &[Rule] = &[
-    required("TableName", Table),
-    optional("ExpressionAttributeValues", One(&UNREAD)),
-    optional("ReturnConsumedCapacity", Word("[INDEXES, TOTAL, NONE]")),
-    optional("ProjectionExpression", ANY_TEXT),
-    optional("ExpressionAttributeNames", One(&UNREAD)),
-    required("SearchVector", Many(1, 4_096, &UNREAD)),
-    required("IndexName", Name),
-    required("TopK", Integer(1, i64::MAX)),
-    optional("SearchConditionExpression", ANY_TEXT),
 ];
 
 const START_BULK_PUT_ITEMS: &[Rule] = &[

@@ -200,6 +200,5 @@ fn the_table_must_be_there() {
     let operation = Operation::EnableKinesisStreamingDestination;
     let request = UnbuiltRequest::parse(operation, body.as_bytes()).unwrap();
     assert_eq!(request.table(), Some("nopes"));
-    assert_eq!(request.table_not_found("nopes"), ApiError::table_not_found("nopes"));
     assert_eq!(request.answer(), Err(operation.not_supported()));
 }

@@ -7,6 +7,7 @@ use crate::operations::index_rules::{
     check_indexes_together, global_index, not_defined, on_demand_needs_pay_per_request,
 };
 use crate::operations::warm_rules::Owner;
+use crate::table::VectorIndexUpdate;
 use crate::table::{
     AttributeDefinition, BillingMode, GlobalSecondaryIndex, GlobalSecondaryIndexUpdate,
     IndexCapacityUpdate, KeySchemaElement, NewGlobalSecondaryIndex, OnDemandThroughput,
@@ -52,6 +53,7 @@ impl UpdateTableRequest {
                 }
             }
         }
+        self.apply_vector_index(&mut settings)?;
         if settings.billing_mode != current.billing_mode {
             for index in &settings.global_secondary_indexes {
                 check_index_billing(settings.billing_mode, index)?;
@@ -114,6 +116,28 @@ impl UpdateTableRequest {
         Ok(())
     }
 
+    fn apply_vector_index(&self, settings: &mut TableSettings) -> Result<(), ApiError> {
+        match &self.vector_index_update {
+            Some(VectorIndexUpdate::Create(new)) => {
+                check_name_is_free(settings, &new.index_name)?;
+                let added = self.attribute_definitions.as_deref().unwrap_or_default();
+                settings.attribute_definitions =
+                    merge_definitions(&settings.attribute_definitions, added);
+                settings.vector_indexes.push(new.clone());
+            }
+            Some(VectorIndexUpdate::Delete(old)) => {
+                let at = settings
+                    .vector_indexes
+                    .iter()
+                    .position(|index| index.index_name == old.index_name);
+                let at = at.ok_or_else(|| index_not_found(settings, &old.index_name))?;
+                settings.vector_indexes.remove(at);
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
     fn apply_stream(&self, settings: &mut TableSettings) -> Result<(), ApiError> {
         let Some(specification) = self.stream_specification else {
             return Ok(());
@@ -144,15 +168,7 @@ impl UpdateTableRequest {
         new: &NewGlobalSecondaryIndex,
         settings: &mut TableSettings,
     ) -> Result<(), ApiError> {
-        let exists = settings
-            .global_secondary_indexes
-            .iter()
-            .map(|index| &index.index_name)
-            .chain(settings.local_secondary_indexes.iter().map(|index| &index.index_name))
-            .any(|name| *name == new.index_name);
-        if exists {
-            return Err(ApiError::validation("Attempting to create an index which already exists"));
-        }
+        check_name_is_free(settings, &new.index_name)?;
         if settings.global_secondary_indexes.len() >= limits::GLOBAL_INDEXES_MAX {
             return Err(ApiError::new(
                 ErrorCode::LimitExceededException,
@@ -193,6 +209,21 @@ impl UpdateTableRequest {
         settings.global_secondary_indexes.push(index);
         Ok(())
     }
+}
+
+fn check_name_is_free(settings: &TableSettings, index_name: &str) -> Result<(), ApiError> {
+    if settings.index_names().any(|name| name == index_name) {
+        return Err(ApiError::validation("Attempting to create an index which already exists"));
+    }
+    Ok(())
+}
+
+fn index_not_found(settings: &TableSettings, index_name: &str) -> ApiError {
+    let table = &settings.table_name;
+    ApiError::new(
+        ErrorCode::ResourceNotFoundException,
+        format!("Requested resource not found: Index {index_name} for table {table}"),
+    )
 }
 
 /// The error for an index without provisioned units in a provisioned table.
@@ -263,13 +294,7 @@ fn position(settings: &TableSettings, index_name: &str, verb: &str) -> Result<us
         None if is_local => Err(ApiError::validation(format!(
             "Cannot {verb} an index that is not a GlobalSecondaryIndex: {index_name}"
         ))),
-        None => Err(ApiError::new(
-            ErrorCode::ResourceNotFoundException,
-            format!(
-                "Requested resource not found: Index {index_name} for table {}",
-                settings.table_name
-            ),
-        )),
+        None => Err(index_not_found(settings, index_name)),
     }
 }
 

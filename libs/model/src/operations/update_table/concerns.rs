@@ -3,6 +3,7 @@
 use super::UpdateTableRequest;
 use crate::error::ApiError;
 use crate::operations::control_wire::IndexUpdateShape;
+use crate::table::VectorIndexUpdate;
 use crate::table::{BillingMode, WarmThroughput};
 
 /// Refuses members that may not be combined. The billing mode may be combined with throughput and, when it becomes
@@ -33,7 +34,7 @@ pub(super) fn check(
         encryption,
         class,
         protection,
-        !indexes.is_empty(),
+        !indexes.is_empty() || request.vector_index_update.is_some(),
     ];
     if concerns.iter().filter(|asked| **asked).count() < 2 {
         return Ok(());
@@ -50,8 +51,10 @@ pub(super) fn check(
             return Err(ApiError::invalid_parameter(words));
         }
     }
-    let creates = indexes.iter().any(|index| index.create.is_some());
-    let deletes = indexes.iter().any(|index| index.delete.is_some());
+    let creates = indexes.iter().any(|index| index.create.is_some())
+        || matches!(request.vector_index_update, Some(VectorIndexUpdate::Create(_)));
+    let deletes = indexes.iter().any(|index| index.delete.is_some())
+        || matches!(request.vector_index_update, Some(VectorIndexUpdate::Delete(_)));
     if warm && creates {
         return Err(ApiError::invalid_parameter(
             "Create global secondary index cannot be specified when updating WarmThroughput",

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use stator_catalog::Table;
 use stator_catalog::message::{PageOutcome, Refusal};
 use stator_engine::{Direction, EngineSnapshot, Keyspace};
 use stator_model::capacity::read_units;
 use stator_table::codec_json::item_to_json;
+use stator_table::keys::storage_id_of;
 use stator_table::keys::{KeyRange, borrowed};
 use stator_table::{StoredItem, TableKey};
 use tokio::task::yield_now;
@@ -36,11 +38,12 @@ pub(super) async fn evaluate_page(
     query: &PageQuery,
     room: PageBudget,
     fetch: Option<Fetch<'_>>,
+    table: &Table,
 ) -> Result<PageOutcome, Refusal> {
     let direction = if query.backward { Direction::Backward } else { Direction::Forward };
     let (lower, upper) = borrowed(range);
     let mut entries = state.scan(Keyspace::Items, lower, upper, direction);
-    let started = Instant::now();
+    let (rules, started) = (table.item_rules(), Instant::now());
     let mut out = PageOutcome::default();
     let mut items = Vec::new();
     if room.limit == 0 {
@@ -67,11 +70,19 @@ pub(super) async fn evaluate_page(
             out.stopped = true;
             break;
         }
-        out.scanned_size_bytes += size;
-        out.fetched_size_bytes += fetched;
+        let is_index = storage_id_of(&key).is_some_and(|id| id.owner() != table.storage_id());
+        let metered = if is_index {
+            size
+        } else {
+            u32::try_from(rules.metered_stored_bytes(Some(&stored))).unwrap_or(size)
+        };
+        out.scanned_size_bytes += metered;
+        // The digits of an indexed vector cost no units, but fill the page as fetched items do.
+        out.fetched_size_bytes += fetched + size.saturating_sub(metered);
         out.scanned_count += 1;
         if let Some(item) = &item {
-            out.fetched_units += read_units(item.size_bytes, query.consistent);
+            out.fetched_units +=
+                read_units(rules.metered_stored_bytes(Some(item)), query.consistent);
         }
         let whole = item.as_ref().unwrap_or(&stored);
         let (filtered, returned) = match fetch {

@@ -55,7 +55,7 @@ impl Items {
         let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
         let key = self.cluster.serving_key(table)?;
-        let outcome = evaluate_page(&*state, &key, range, query, room, fetch).await;
+        let outcome = evaluate_page(&*state, &key, range, query, room, fetch, table).await;
         if !query.consistent {
             local.check_readable()?;
         }

@@ -14,6 +14,7 @@ use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{Authorized, PutItemRequest, WriteCondition};
 use stator_model::value::{Item, item_size_bytes};
+use stator_table::IndexKind;
 use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use tokio::time::Instant;
 
@@ -54,9 +55,12 @@ pub(super) fn add_written_bytes(written: &mut WrittenBytesRow, outcome: &WriteOu
     let bytes = |units: f64| (units * 1_024.0) as u64;
     written.table += bytes(outcome.units);
     for index in &outcome.index_units {
-        let indexes =
-            if index.is_local { &mut written.local_indexes } else { &mut written.global_indexes };
-        *indexes.entry(index.name.clone()).or_default() += bytes(index.units);
+        let (indexes, prefix) = match index.kind {
+            IndexKind::Local => (&mut written.local_indexes, ""),
+            IndexKind::Global => (&mut written.global_indexes, ""),
+            IndexKind::Vector => (&mut written.global_indexes, WrittenBytesRow::VECTOR_PREFIX),
+        };
+        *indexes.entry(format!("{prefix}{}", index.name)).or_default() += bytes(index.units);
     }
 }
 

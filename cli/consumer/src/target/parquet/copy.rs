@@ -1,0 +1,156 @@
+//! The scan that begins a copy. The worker of one shard runs it before it reads that shard, so the shard's lease covers it.
+
+use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use stator_model::Item;
+use stator_model::json::parse_items;
+use stator_parquet::{Census, Event};
+
+use super::{ENTRY, Parquet, Published};
+use crate::reader::{Shard, Start};
+use crate::target::fingerprint;
+
+/// A file of the scan ends after this much JSON, or this many items. It is built in memory.
+const PART_BYTES: usize = 8 << 20;
+const PART_ITEMS: usize = 50_000;
+
+/// The newest copy, as all workers know it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct TableCopy {
+    pub(super) epoch: u64,
+    pub(super) address: String,
+    pub(super) dataset: Published,
+    /// The first file of the scan. A lifecycle rule of the bucket would delete it early.
+    pub(super) first_part: Option<String>,
+    /// A file that an older copy of the folder would lack.
+    pub(super) newest_file: Option<String>,
+    scan: Scan,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+enum Scan {
+    /// The worker of `shard` continues after the key `after`.
+    Running {
+        shard: String,
+        after: Option<Value>,
+    },
+    Complete,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Page {
+    items: Box<RawValue>,
+    last_evaluated_key: Option<Value>,
+    #[serde(default)]
+    consumed_capacity: Value,
+}
+
+impl Parquet {
+    /// Begins the copy of the shard's epoch if there is none, and runs its scan if that belongs to this shard.
+    pub(in crate::target) async fn prepare(&self, shard: &Shard) -> Result<()> {
+        let epoch = shard.epoch();
+        self.begin(shard).await?;
+        let mut copy = self.ready(epoch, &Census::default()).await?;
+        while let Scan::Running { shard: owner, after } = copy.scan
+            && owner == shard.id()
+        {
+            if let Start::At(start) = shard.start() {
+                ensure!(start <= self.now(), "the copy waits for the starting position, {start}");
+            }
+            let scan = match self.copy_part(epoch, after).await.context("cannot copy the table")? {
+                None => Scan::Complete,
+                after => Scan::Running { shard: owner, after },
+            };
+            copy = self
+                .change(epoch, |copy| {
+                    copy.scan = scan.clone();
+                    Ok(())
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn begin(&self, shard: &Shard) -> Result<()> {
+        let held = self.state.get::<TableCopy>(ENTRY).await?;
+        let in_this_folder =
+            held.as_ref().map(|entry| &entry.value).filter(|copy| copy.address == self.address);
+        if in_this_folder.is_some_and(|copy| copy.epoch >= shard.epoch()) {
+            return Ok(());
+        }
+        let (stored, own) =
+            (self.stored_dataset().await?, in_this_folder.map(|copy| copy.dataset.clone()));
+        if let Some(Published { owner, .. }) = &stored {
+            // A trigger keeps its folder when its table is created again.
+            ensure!(
+                *owner == self.owner || own.as_ref().is_some_and(|own| own.owner == *owner),
+                "the folder {} belongs to the trigger {} on the table with the id {}; choose another Url, or empty the folder",
+                self.path(""),
+                owner.trigger,
+                owner.table_id
+            );
+        }
+        let earlier =
+            stored.into_iter().chain(own).max_by_key(|dataset| dataset.copy).unwrap_or_default();
+        let copy = TableCopy {
+            epoch: shard.epoch(),
+            address: self.address.clone(),
+            // The id grows even if the clock does not.
+            dataset: Published {
+                copy: self.now().as_second().max(earlier.copy.saturating_add(1)),
+                owner: self.owner.clone(),
+                ..earlier
+            },
+            first_part: None,
+            newest_file: None,
+            scan: Scan::Running { shard: shard.id().to_owned(), after: None },
+        };
+        // If another shard comes first, its copy counts.
+        self.state.swap(ENTRY, held.as_ref().map(|entry| &entry.version), &copy).await.map(drop)
+    }
+
+    /// Writes the next file of the scan. Returns its last key, or `None` if the copy is complete.
+    async fn copy_part(&self, epoch: u64, first: Option<Value>) -> Result<Option<Value>> {
+        let (mut rows, mut bytes, mut after) = (Vec::new(), 0, first.clone());
+        let row = |item, name: &str| self.row(item, name.to_owned(), String::new(), self.now());
+        loop {
+            let mut request = json!({"TableName": self.source.table, "ConsistentRead": true, "ReturnConsumedCapacity": "TOTAL"});
+            if let Some((request, after)) = request.as_object_mut().zip(after) {
+                request.insert("ExclusiveStartKey".to_owned(), after);
+            }
+            self.pacer.wait().await;
+            let page: Page = self.state.client().read("Scan", &request).await?;
+            self.pacer.charge(
+                page.consumed_capacity.get("CapacityUnits").and_then(Value::as_f64).unwrap_or(0.0),
+            );
+            let items = parse_items(page.items.get().as_bytes())
+                .ok()
+                .context("Scan returned an invalid item")?;
+            rows.extend(items.into_iter().map(|item| row(item, Event::COPY)));
+            (bytes, after) = (bytes + page.items.get().len(), page.last_evaluated_key);
+            if after.is_none() || bytes >= PART_BYTES || rows.len() >= PART_ITEMS {
+                break;
+            }
+        }
+        tracing::info!(
+            items = rows.len(),
+            is_last = after.is_none(),
+            "copying a part of the table"
+        );
+        // Both ends are in the name, so a worker that has lost the shard cannot replace a file by a shorter one.
+        let range = fingerprint([json!([first, after]).to_string().as_bytes()]);
+        self.write(epoch, &format!("items-{range}"), rows).await?;
+        if after.is_none() {
+            self.write(epoch, "complete", vec![row(Item::new(), Event::COMPLETE)]).await?;
+        }
+        Ok(after)
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::try_from(self.state.client().clock.now()).unwrap_or_default()
+    }
+}

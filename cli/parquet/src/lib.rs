@@ -1,0 +1,20 @@
+//! Items as Parquet files, and back (ADR 0060).
+//!
+//! Each top-level attribute gets a typed column. A value that its column cannot hold exactly is also in the column `_rest`, as DynamoDB
+//! JSON, so a file loses nothing. The crate knows neither tables on a server nor where a file lies.
+
+mod cell;
+mod field;
+mod infer;
+mod read;
+mod schema;
+mod sql;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use self::infer::{Census, Coverage};
+pub use self::read::{MAGIC, Rows};
+pub use self::schema::{ColumnType, Schema};
+pub use self::sql::Dataset;
+pub use self::write::{Event, Layout, Writer};

@@ -1,0 +1,186 @@
+# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
+  name: restgateways.stator.dev
+spec:
+  group: stator.dev
+  names:
+    categories:
+    - stator
+    kind: RestGateway
+    plural: restgateways
+    singular: restgateway
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.endpoint
+      name: Endpoint
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Serves tables as REST routes, to callers with a bearer token. Its Service is NAME-gateway.
+        properties:
+          spec:
+            description: Serves tables as REST routes.
+            properties:
+              allowedOrigins:
+                description: 'The origins of the web pages that may call the routes, or `*`. Absent: none.'
+                items:
+                  pattern: ^(\*|[a-z-]+://[-a-z0-9_.:\[\]]+)$
+                  type: string
+                maxItems: 50
+                type: array
+              replicas:
+                default: 1
+                description: Number of pods.
+                format: int32
+                maximum: 64.0
+                minimum: 1.0
+                type: integer
+              resources:
+                description: Resources of each pod, as in a container.
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              roleArn:
+                description: The IAM role that each caller assumes with its token. The role must trust the issuer of the tokens.
+                maxLength: 2048
+                pattern: ^arn:[a-z-]+:iam::[0-9]{12}:role/.+$
+                type: string
+              routes:
+                description: The routes. Their tables must be in one `StorageCluster`.
+                items:
+                  description: The path of one table or index.
+                  properties:
+                    index:
+                      description: A secondary index of that `Table`, to query in its place.
+                      maxLength: 255
+                      minLength: 3
+                      type: string
+                    methods:
+                      description: Any of `GET`, `PUT`, `PATCH` and `DELETE`.
+                      items:
+                        maxLength: 6
+                        pattern: ^(GET|PUT|PATCH|DELETE)$
+                        type: string
+                      maxItems: 4
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                    path:
+                      description: The path, such as `/orders`. The values of the key follow it.
+                      maxLength: 255
+                      pattern: ^(/[-a-zA-Z0-9_]+)+$
+                      type: string
+                    table:
+                      description: A `Table` of this namespace.
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                      type: string
+                    types:
+                      additionalProperties:
+                        enum:
+                        - S
+                        - 'N'
+                        - B
+                        - SS
+                        - NS
+                        - BS
+                        - BOOL
+                        - L
+                        - M
+                        type: string
+                      description: DynamoDB's types of attributes, such as `SS` for a set of strings. Those of keys come from the `Table`.
+                      type: object
+                  required:
+                  - methods
+                  - path
+                  - table
+                  type: object
+                  x-kubernetes-validations:
+                  - message: an index has only the method GET
+                    rule: '!has(self.index) || self.methods == [''GET'']'
+                maxItems: 100
+                minItems: 1
+                type: array
+                x-kubernetes-list-map-keys:
+                - path
+                x-kubernetes-list-type: map
+            required:
+            - roleArn
+            - routes
+            type: object
+          status:
+            description: Observed state of the gateway.
+            properties:
+              conditions:
+                description: The state of the object. `Ready` says that the pods serve these routes, and nothing about the role.
+                items:
+                  description: One condition of an object, in the form that ACK and `kubectl wait` expect.
+                  properties:
+                    lastTransitionTime:
+                      description: When `status` last changed, RFC 3339.
+                      format: date-time
+                      type: string
+                    message:
+                      description: What has happened, for people.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec that this condition was written for.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: One word for the reason, for programs.
+                      type: string
+                    status:
+                      description: '`True`, `False` or `Unknown`.'
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      description: Name of the condition, such as `Ready`, `Available` or `Degraded`.
+                      type: string
+                  required:
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              endpoint:
+                description: The URL of the Service.
+                type: string
+              observedGeneration:
+                description: The generation of the spec that the operator has seen when it wrote this status.
+                format: int64
+                type: integer
+            type: object
+        required:
+        - spec
+        title: RestGateway
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name: at most 50 letters, digits and hyphens, the first a letter, so that it can name a Service'
+          rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,49}$')
+    served: true
+    storage: true
+    subresources:
+      status: {}

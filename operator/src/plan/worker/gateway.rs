@@ -1,0 +1,85 @@
+//! Completes the routes of a `RestGateway` with the keys of its Tables.
+
+use serde_json::{Value, json};
+
+use super::problem;
+use crate::{
+    crd::{
+        Table, TableSpec,
+        rest_gateway::{RestGatewaySpec, RestRoute},
+    },
+    plan::Health,
+};
+
+/// Returns the name of the storage cluster, and the configuration of `stator gateway`.
+///
+/// # Errors
+///
+/// The health that names the route at fault.
+pub fn configure<'a>(
+    spec: &RestGatewaySpec,
+    tables: &'a [Table],
+) -> Result<(&'a str, Value), Health> {
+    let (mut cluster, mut routes) = (None, Vec::new());
+    for route @ RestRoute { path, table: name, .. } in &spec.routes {
+        let refuse = |reason, text: &str| problem(reason, format!("spec.routes: {path}: {text}"));
+        let Some(Table { spec: table, .. }) =
+            tables.iter().find(|table| table.metadata.name.as_ref() == Some(name))
+        else {
+            return Err(refuse(
+                "TableNotFound",
+                &format!("there is no Table {name} in this namespace"),
+            ));
+        };
+        if *cluster.get_or_insert_with(|| table.storage_cluster()) != table.storage_cluster() {
+            return Err(refuse(
+                "InvalidRoute",
+                "its Table is in another StorageCluster than that of the first route",
+            ));
+        }
+        routes.push(completed(route, table).map_err(|text| refuse("InvalidRoute", text))?);
+    }
+    let config =
+        json!({"roleArn": spec.role_arn, "allowedOrigins": spec.allowed_origins, "routes": routes});
+    Ok((cluster.unwrap_or_default(), config))
+}
+
+fn completed(route: &RestRoute, table: &TableSpec) -> Result<Value, &'static str> {
+    let global = table
+        .global_secondary_indexes
+        .iter()
+        .flatten()
+        .map(|index| (&index.index_name, &index.key_schema));
+    let local = table
+        .local_secondary_indexes
+        .iter()
+        .flatten()
+        .map(|index| (&index.index_name, &index.key_schema));
+    let key = match &route.index {
+        Some(wanted) => {
+            global
+                .chain(local)
+                .find(|(name, _)| *name == wanted)
+                .ok_or("its Table has no such secondary index")?
+                .1
+        }
+        None => &table.key_schema,
+    };
+    if key.len() > 2 || key.get(1).is_some_and(|second| second.key_type == "HASH") {
+        return Err("keys of several attributes are not supported");
+    }
+    let mut types = route.types.clone();
+    for defined in &table.attribute_definitions {
+        if types
+            .insert(defined.attribute_name.clone(), defined.attribute_type.clone())
+            .is_some_and(|given| given != defined.attribute_type)
+        {
+            return Err("its types contradict the attributeDefinitions of its Table");
+        }
+    }
+    let key = Vec::from_iter(key.iter().map(|element| &element.attribute_name));
+    let RestRoute { path, index, methods, .. } = route;
+    Ok(
+        json!({"path": path, "table": table.table_name, "index": index, "key": key, "methods": methods, "types": types}),
+    )
+}

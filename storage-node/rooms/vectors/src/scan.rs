@@ -1,0 +1,219 @@
+//! One time slice of a search in one partition, on a blocking thread.
+//!
+//! A small range is scored exactly. A larger one gets a segment, which searches load as far as time and memory allow.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use stator_catalog::message::vectors::{Hit, Searched};
+use stator_catalog::message::{Refusal, Route};
+use stator_engine::{Direction, Engine, Keyspace};
+use stator_table::TableKey;
+use stator_table::keys::{KeyRange, borrowed};
+use tokio::time::Instant;
+
+use crate::cache::{Cache, SegmentId, Watched};
+use crate::search::{Point, Search};
+use crate::segment::{Loaded, Segment};
+
+/// The entries between two checks of time and memory. A range with fewer needs no codes.
+pub(crate) const STEP: usize = 256;
+/// A watch remembers keys of a quarter of its segment's size, within these limits. After more writes the segment is loaded again.
+const WATCH_BYTES_MIN: usize = 16 << 10;
+const WATCH_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) struct Scan {
+    pub(crate) search: Arc<Search>,
+    pub(crate) route: Route,
+    pub(crate) range: KeyRange,
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) key: TableKey,
+    pub(crate) cache: Arc<Cache>,
+    /// The end of the time slice.
+    pub(crate) until: Instant,
+}
+
+/// The best hits so far, best first.
+pub(crate) struct Best {
+    pub(crate) hits: Vec<Hit>,
+    count: usize,
+}
+
+impl Scan {
+    /// Searches the range. Earlier slices have covered the keys up to `after`.
+    pub(crate) fn run(&self, after: Option<Bytes>) -> Result<Searched, Refusal> {
+        let mut best = Best::new(self.search.top_k);
+        let mut covered = after.map_or(Loaded::Nothing, Loaded::Until);
+        let mut watched = self.cache.get(&self.id());
+        if watched.is_none() {
+            let sample = self.score_step(&mut covered, &mut best)?;
+            watched = (covered != Loaded::All).then(|| self.new_segment(&sample)).flatten();
+        }
+        if let Some(watched) = watched {
+            let segment = self.current(&watched)?;
+            if segment.loaded > covered {
+                self.score_candidates(&segment, &mut best)?;
+                covered = segment.loaded.clone();
+            }
+        }
+        while covered != Loaded::All {
+            self.score_step(&mut covered, &mut best)?;
+            if Instant::now() >= self.until
+                && let Loaded::Until(last) = covered
+            {
+                return Ok(Searched { hits: best.hits, resume_after: Some(last) });
+            }
+        }
+        Ok(Searched { hits: best.hits, resume_after: None })
+    }
+
+    fn id(&self) -> SegmentId {
+        match &self.range.0 {
+            Bound::Included(key) | Bound::Excluded(key) => (self.route.partition_id, key.clone()),
+            Bound::Unbounded => (self.route.partition_id, Vec::new()),
+        }
+    }
+
+    fn new_segment(&self, sample: &[(Bytes, Point)]) -> Option<Arc<Watched>> {
+        if !self.has_room_beyond(0) {
+            return None;
+        }
+        let watch = self.engine.watches()?.watch(borrowed(&self.range), WATCH_BYTES_MIN);
+        let watched = Watched { segment: RwLock::new(Segment::new(&self.search, sample)), watch };
+        Some(self.cache.insert(&self.id(), &self.search.table.row.name, self.route, watched))
+    }
+
+    fn has_room_beyond(&self, bytes: usize) -> bool {
+        let has_room = self.cache.allowance(&self.id(), bytes) > bytes;
+        self.cache.metrics.cache_full.inc_by((!has_room).into());
+        has_room
+    }
+
+    /// Returns the segment with all writes so far.
+    fn current<'a>(&self, watched: &'a Watched) -> Result<RwLockReadGuard<'a, Segment>, Refusal> {
+        let segment = watched.segment.read();
+        if watched.watch.is_quiet()
+            && (segment.loaded == Loaded::All || !self.has_room_beyond(segment.memory_bytes()))
+        {
+            return Ok(segment);
+        }
+        drop(segment);
+        let mut segment = watched.segment.write();
+        let updated = self.update(&mut segment, watched);
+        if updated.is_err() {
+            // The watch has handed over keys that the segment now lacks.
+            *segment = Segment::new(&self.search, &[]);
+        }
+        self.cache.allowance(&self.id(), segment.memory_bytes());
+        updated.map(|()| RwLockWriteGuard::downgrade(segment))
+    }
+
+    fn update(&self, segment: &mut Segment, watched: &Watched) -> Result<(), Refusal> {
+        self.follow_writes(segment, watched)?;
+        while segment.loaded != Loaded::All && self.has_room_beyond(segment.memory_bytes()) {
+            let mut loaded = segment.loaded.clone();
+            let points = self.read_step(&mut loaded)?;
+            if segment.loaded == Loaded::Nothing {
+                *segment = Segment::new(&self.search, &points);
+            }
+            points.into_iter().for_each(|(key, point)| segment.set(&key, Some(point)));
+            segment.loaded = loaded;
+            self.follow_writes(segment, watched)?;
+            if Instant::now() >= self.until {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn follow_writes(&self, segment: &mut Segment, watched: &Watched) -> Result<(), Refusal> {
+        let before = segment.memory_bytes();
+        let Some(keys) = watched.watch.take((before / 4).clamp(WATCH_BYTES_MIN, WATCH_BYTES_MAX))
+        else {
+            *segment = Segment::new(&self.search, &[]);
+            return Ok(());
+        };
+        for key in keys {
+            if Loaded::Until(key.clone()) <= segment.loaded {
+                segment.set(&key, self.read(&key)?);
+            }
+        }
+        segment.shrink_to(self.cache.allowance(&self.id(), segment.memory_bytes()).max(before));
+        Ok(())
+    }
+
+    /// Scores candidates exactly, until no other one can be among the best.
+    fn score_candidates(&self, segment: &Segment, best: &mut Best) -> Result<(), Refusal> {
+        for (lower, key) in segment.candidates(&self.search) {
+            if lower >= best.limit() {
+                break;
+            }
+            if let Some(cost) = self.read(key)?.and_then(|point| self.search.cost(&point)) {
+                best.add(cost, key);
+            }
+        }
+        Ok(())
+    }
+
+    fn score_step(
+        &self,
+        covered: &mut Loaded,
+        best: &mut Best,
+    ) -> Result<Vec<(Bytes, Point)>, Refusal> {
+        let points = self.read_step(covered)?;
+        for (key, point) in &points {
+            if let Some(cost) = self.search.cost(point) {
+                best.add(cost, key);
+            }
+        }
+        Ok(points)
+    }
+
+    /// Reads the next [`STEP`] entries after `done`, and advances it.
+    fn read_step(&self, done: &mut Loaded) -> Result<Vec<(Bytes, Point)>, Refusal> {
+        let ((mut lower, upper), mut state) = (borrowed(&self.range), self.engine.snapshot());
+        if let Loaded::Until(last) = &*done {
+            lower = Bound::Excluded(last);
+            // A long scan must not displace the block cache.
+            state.narrow_items(&[(lower, upper)]);
+        }
+        let mut points = Vec::new();
+        for row in state.scan(Keyspace::Items, lower, upper, Direction::Forward).take(STEP) {
+            let (key, value) = row?;
+            points.push((Bytes::copy_from_slice(&key), self.open(&key, value)?));
+        }
+        *done = points.get(STEP - 1).map_or(Loaded::All, |(last, _)| Loaded::Until(last.clone()));
+        Ok(points)
+    }
+
+    fn read(&self, key: &[u8]) -> Result<Option<Point>, Refusal> {
+        self.engine.get(Keyspace::Items, key)?.map(|value| self.open(key, value)).transpose()
+    }
+
+    fn open(&self, key: &[u8], value: Bytes) -> Result<Point, Refusal> {
+        self.cache.metrics.entries_read.inc();
+        Ok(self.search.point(&self.key.open_item(key, value)?)?)
+    }
+}
+
+impl Best {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { hits: Vec::new(), count }
+    }
+
+    /// Returns the cost that a further hit has to beat.
+    fn limit(&self) -> f64 {
+        self.hits.get(self.count - 1).map_or(f64::INFINITY, |hit| hit.cost)
+    }
+
+    /// Adds a hit, unless its key is there already. The key breaks ties, so the order of answers does not matter.
+    pub(crate) fn add(&mut self, cost: f64, key: &[u8]) {
+        if cost <= self.limit() && self.hits.iter().all(|hit| hit.key != key) {
+            let at = self.hits.partition_point(|hit| (hit.cost, &*hit.key) < (cost, key));
+            self.hits.insert(at, Hit { cost, key: Bytes::copy_from_slice(key) });
+            self.hits.truncate(self.count);
+        }
+    }
+}
