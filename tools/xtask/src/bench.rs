@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::process::{
-    cached, cargo, fingerprint, on_path, program_path, run as run_command, target_directory,
-    workspace_root,
+    cache_directory, cached, cargo, fingerprint, on_path, program_path, run as run_command,
+    target_directory, workspace_root,
 };
 use crate::setup::{Needed, packages};
-use crate::{dependency_cache, python};
+use crate::{conda, dependency_cache, python};
 
 const PAGE: &str = "docs/internals/benchmarks.md";
 
@@ -89,6 +89,8 @@ enum Subject {
     Growth,
     /// The disk space and processor time of both table classes.
     Classes,
+    /// A search in 100,000 embeddings beside pgvector: recall and latency.
+    Vectors,
     /// The engine and replication, each alone. `etcd` has the row `parse` for HTTP alone.
     Layers,
 }
@@ -143,6 +145,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Nodes)) => return at_scale("nodes", options),
         (None, Some(Subject::Growth)) => return at_scale("growth", options),
         (None, Some(Subject::Classes)) => return at_scale("classes", options),
+        (None, Some(Subject::Vectors)) => return vectors(options),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
@@ -171,6 +174,21 @@ fn etcd() -> Result<PathBuf> {
         )
     })?;
     Ok(folder.join("etcd"))
+}
+
+fn vectors(options: &Options) -> Result<()> {
+    let bin = python::environment("tests/tools/vector-bench-requirements.txt")?;
+    run_command(
+        Command::new(bin.join("python"))
+            .arg("-u")
+            .arg(workspace_root().join("tests/tools/vector_bench.py"))
+            .args(["--rounds", &options.rounds])
+            .arg("--postgres")
+            .arg(conda::install("pgvector=0.8.1 postgresql=18")?)
+            .arg("--embeddings")
+            .arg(cache_directory()?.join("embeddings.npy"))
+            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node")),
+    )
 }
 
 fn at_scale(subject: &str, options: &Options) -> Result<()> {
