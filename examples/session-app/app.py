@@ -4,6 +4,7 @@ Port 8080 is for users:
     POST /login/USER      returns a token
     GET  /whoami/TOKEN    returns the user, and whether the cache knew the session
     GET  /visits/USER     returns the user's sessions that have ended
+    GET  /todo            returns a page that keeps a to-do list through the REST gateway
 Port 8081 is for the trigger, which posts Lambda's events.
 """
 
@@ -14,6 +15,7 @@ import secrets
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any
 
 import boto3
@@ -67,9 +69,11 @@ def on_sessions_ended(event: dict[str, Any]) -> None:
 
 class JsonHandler(BaseHTTPRequestHandler):
     def answer(self, status: int, value: object) -> None:
-        body = json.dumps(value).encode()
+        self.send(status, "application/json", json.dumps(value).encode())
+
+    def send(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -92,6 +96,8 @@ class Users(JsonHandler):
                 self.answer(200, who_is(token))
             case ["", "visits", user] if user:
                 self.answer(200, visits_of(user))
+            case ["", "todo"]:
+                self.send(200, "text/html", (Path(__file__).parent / "todo/index.html").read_bytes())
             case _:
                 self.answer(404, None)
 

@@ -52,7 +52,6 @@ def legal_requests(client):
     stream = {**table, "StreamArn": "arn:aws:kinesis:us-east-1:000000000000:stream/abc"}
     yield {
         "EnableKinesisStreamingDestination": stream,
-        "SearchVectors": {**table, "IndexName": "abc", "TopK": 1, "SearchVector": [{"N": "1"}]},
         "UpdateKinesisStreamingDestination": stream,
     }
     client.delete_table(TableName=name)

@@ -23,7 +23,10 @@ def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
         assert "not level 99" in stator("raise-formats", "--level=99", code=1).err
         assert stator.json("status", code=None)["cluster"]["formatLevel"] == 1
         assert "writes formats of level 2;" in stator("raise-formats", "--level=2", "--yes").out
+        vectors = ("create-table", "docs", "id", "--vector-index=similar=v,2")
+        assert "Format level 4" in stator(*vectors, code=1).err
         assert "older programs refuse" in stator("raise-formats", "--yes").out
+        stator(*vectors)
         assert "the newest that its nodes know" in stator("raise-formats").out
     finally:
         node.stop()

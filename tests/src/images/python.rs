@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::{Image, Program};
 
 const INTERPRETER: &str = "/usr/local/bin/python3";
-const APPLICATION: &str = concat!(env!("STATOR_WORKSPACE"), "/examples/session-app/app.py");
+const APPLICATION: &str = concat!(env!("STATOR_WORKSPACE"), "/examples/session-app");
 
 /// Returns the image of `examples/session-app`.
 ///
@@ -18,7 +18,12 @@ const APPLICATION: &str = concat!(env!("STATOR_WORKSPACE"), "/examples/session-a
 /// If `python` cannot be run, or has no boto3.
 pub fn session_app(python: &Path, tag: &str) -> Result<Image> {
     let mut image = with_boto3(python, &format!("local/stator-session-app:{tag}"), &[])?;
-    image.files.push(Program { source: APPLICATION.into(), target: "/app.py".to_owned() });
+    for file in ["app.py", "todo/index.html"] {
+        image.files.push(Program {
+            source: Path::new(APPLICATION).join(file),
+            target: format!("/{file}"),
+        });
+    }
     image.entrypoint.push("/app.py".to_owned());
     Ok(image)
 }

@@ -44,6 +44,19 @@ pub(crate) fn loopback(pod: &str, port: u16) -> Endpoint {
     forward_from(port, &format!("pod/{pod}"), port)
 }
 
+/// The object store of `s3.yaml`.
+pub(crate) fn object_store() -> Endpoint {
+    let port = free_port().unwrap();
+    let command = kubectl(&[
+        "port-forward",
+        "--namespace=stator-e2e-s3",
+        "service/s3",
+        &format!("{port}:9000"),
+    ]);
+    let forward = PortForward::start(command, LIMIT).unwrap();
+    Endpoint { url: format!("http://127.0.0.1:{port}"), _forward: Some(forward) }
+}
+
 fn forward(object: &str, port: u16) -> Endpoint {
     forward_from(free_port().unwrap(), object, port)
 }

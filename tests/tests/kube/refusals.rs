@@ -39,7 +39,7 @@ fn every_manifest_of_the_corpus_is_refused_and_leaves_nothing() {
 
 /// All objects of Stator's kinds, by kind and name.
 fn objects() -> Vec<String> {
-    let kinds = "tables,storageclusters,daxclusters,globaltables,backups,scheduledbackups,triggers.stator.dev,migrations";
+    let kinds = "tables,storageclusters,daxclusters,globaltables,backups,scheduledbackups,triggers.stator.dev,migrations,restgateways";
     let list = get(&[kinds]);
     let name = |object: &Value| format!("{} {}", object["kind"], object["metadata"]["name"]);
     list["items"].as_array().unwrap().iter().map(name).collect()

@@ -1,4 +1,4 @@
-//! The example application with its trigger and auto scaling, and migrations in both directions.
+//! The example application with its trigger and auto scaling, its REST routes, and migrations in both directions.
 
 use std::process::Command;
 
@@ -101,6 +101,62 @@ async fn the_example_records_sessions_that_expire_and_misses_none_during_a_pause
     let manifest = concat!(env!("STATOR_WORKSPACE"), "/examples/session-app/kubernetes.yaml");
     run(&mut kubectl(&["delete", "--filename", manifest, "--timeout=120s"]));
     clean_up(&database, &["sessions", "visits"]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+async fn a_table_is_served_as_rest_routes_searched_and_copied_as_parquet() {
+    let _turn = turn();
+    apply(include_str!("../../../examples/session-app/todo/kubernetes.yaml"));
+    await_settled("table/todos");
+    let (database, api) = (Database::connect(), endpoints::service("dynamodb", 8000));
+    let item =
+        json!({"owner": {"S": "ann"}, "id": {"S": "before"}, "v": {"L": [{"N": "0"}, {"N": "1"}]}});
+    database.ask("PutItem", json!({"TableName": "todos", "Item": item})).await;
+    let index = json!({
+        "indexName": "similar", "vectorAttribute": {"attributeName": "v"}, "dimensions": 2,
+        "distanceFunction": "COSINE", "projection": {"projectionType": "ALL"},
+        "searchSchema": [{"attributeName": "owner", "searchSchemaElementType": "INLINE_FILTER"}],
+    });
+    let stream = json!({"streamEnabled": true, "streamViewType": "NEW_IMAGE"});
+    patch("table/todos", &json!({"vectorIndexes": [index], "streamSpecification": stream}));
+    let copy = include_str!("../../../examples/parquet-copy.yaml")
+        .replace("orders", "todos")
+        .replace("s3://lake", "s3://backups")
+        .replace("http://minio.minio.svc:9000", &std::env::var("STATOR_S3_ENDPOINT").unwrap());
+    apply(&format!("{copy}  maximumBatchingWindowInSeconds: 1\n"));
+    let objects = ["trigger.stator.dev/todos-lake", "restgateway/todo", "table/todos"];
+    objects.into_iter().for_each(await_settled);
+
+    let user = |action: &str, url: &str| {
+        let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/todo.py");
+        let said = try_run(clients::client(clients::python(), &api).args([script, action, url]));
+        serde_json::from_str::<Value>(&said.inspect_err(|error| eprintln!("{error}")).ok()?).ok()
+    };
+    let (gateway, store) = (endpoints::service("todo-gateway", 8090), endpoints::object_store());
+    let await_copy = |ids: Value| {
+        wait_for("the copy", LIMIT, || user("read", &store.url).filter(|it| *it == ids))
+    };
+    await_copy(json!(["before"]));
+    assert_eq!(user("write", &gateway.url), Some(json!([200, 403])));
+    await_copy(json!(["after", "before"]));
+    let search = json!({"TableName": "todos", "IndexName": "similar", "SearchVector": [{"N": "1"}, {"N": "0"}], "TopK": 2});
+    database
+        .await_answer("SearchVectors", search, |it| {
+            it["SearchResults"][1]["Item"]["id"]["S"] == "before"
+        })
+        .await;
+
+    patch("table/todos", &json!({"vectorIndexes": []}));
+    let describe = json!({"TableName": "todos"});
+    database
+        .await_answer("DescribeTable", describe, |it| it["Table"]["VectorIndexes"].is_null())
+        .await;
+    run(kubectl(&["delete", "secret/lake", "--timeout=120s"]).args(objects));
+    wait_for("the end of the gateway", LIMIT, || {
+        try_run(&mut kubectl(&["get", "service/todo-gateway"])).err()
+    });
+    clean_up(&database, &["todos"]).await;
 }
 
 /// The other endpoint is the cluster itself, under its root key.

@@ -22,7 +22,7 @@ const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
 /// That needs root, so a suite that uses port-forwards includes them.
 const FURTHER: &str = "test(/^quiet::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
     | test(through_the_database_service) | test(refusals::every_manifest) | test(lifecycle::a_storage_cluster_object) \
-    | test(sidecar::a_job) | test(workers::migrations) | test(/^conditions::a_(deleted|cache|killed)/) \
+    | test(sidecar::a_job) | test(/^workers::(migrations|a_table)/) | test(/^conditions::a_(deleted|cache|killed)/) \
     | test(faults::all_three_pods) | test(global_tables::two_regions)";
 /// The Service in `tests/tests/kube/s3.yaml`.
 const S3_SERVICE: &str = "http://s3.stator-e2e-s3.svc:9000";

@@ -37,8 +37,10 @@ const TYPED_PYTHON: [&[&str]; 2] = [
     &[
         "tests/tools",
         "tests/tests/kube/access.py",
+        "tests/tests/kube/todo.py",
         "tests/tests/kube/tutorial.py",
         "examples/session-app/app.py",
+        "examples/session-app/todo/issuer.py",
     ],
     &[
         "tests/conformance/test_auto_scaling.py",
@@ -50,6 +52,7 @@ const TYPED_PYTHON: [&[&str]; 2] = [
         "tests/conformance/test_sets.py",
         "tests/conformance/test_stream_long_poll.py",
         "tests/conformance/test_terraform.py",
+        "tests/conformance/test_vectors.py",
     ],
 ];
 const SCRIPTS: [&str; 11] = [

@@ -122,6 +122,7 @@ pub(super) fn remainder() -> Result<()> {
     let [first_release, _, third_release] = upgrade::RELEASES;
     tools.args(["-m", "long"]).env("STATOR_FIRST_RELEASE", upgrade::release(first_release)?);
     tools.env("STATOR_THIRD_RELEASE", upgrade::release(third_release)?);
+    tools.env("STATOR_CLIENTS", python::environment("tests/tools/client-requirements.txt")?);
     // The array runs all three, also after a failure.
     [rust, cluster, tools].map(|mut tests| run(&mut tests)).into_iter().collect()
 }

@@ -1,0 +1,258 @@
+"""Parquet files of exports and triggers, as DuckDB and pyarrow read them, and imports of their files."""
+
+import contextlib
+import datetime
+import gzip
+import json
+import os
+import random
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import duckdb
+import pyarrow
+import pyarrow.parquet
+import pytest
+from cli_support import dev_node, eventually
+from target_support import Json, Table
+
+DIGITS = "1234567890.1234567890123456789012345678"
+ODD: Json = {
+    "total": {"S": "free"},
+    "exact": {"N": DIGITS},
+    "Total": {"N": "1E+125"},
+    "_rest": {"NULL": True},
+    'a"; DROP --': {"M": {"list": {"L": [{"S": "=1\r\n表"}, {"N": DIGITS}]}}},
+    "sets": {"L": [{"SS": ["a"]}, {"NS": ["1"]}, {"BS": [b"\x00"]}]},
+    "bytes": {"B": b"\x00\xff"},
+    "paid": {"BOOL": False},
+}
+
+
+def items_of(table: Table) -> dict[str, Json]:
+    pages = table.client.get_paginator("scan").paginate(TableName=table.name, ConsistentRead=True)
+    return {item["pk"]["S"]: item for item in pages.search("Items")}
+
+
+def select(script: Path, table: Table, columns: str, rest: str = "") -> list[tuple[Any, ...]]:
+    with duckdb.connect(config={"autoinstall_known_extensions": "false"}) as sql:
+        sql.execute(script.read_text())
+        return list(sql.execute(f"SELECT {columns} FROM {table.name.replace('-', '_')}{rest}").fetchall())
+
+
+def orders(node: str) -> Table:
+    table = Table(node)
+    for number in range(20):
+        table.put(f"order {number}", number, total={"N": f"{number}.1"})
+    table.put("odd", 20, **ODD)
+    return table
+
+
+def test_an_export_has_typed_columns_and_imports_as_it_was(node: str, tmp_path: Path) -> None:
+    table, file = orders(node), tmp_path / "ann's [1].parquet"
+    assert "only in _rest" in table.stator("export", table.name, "-o", file, "--types=total=decimal:2").err
+    read = pyarrow.parquet.read_table(file)
+    types = [str(read.schema.field(name).type) for name in ("pk", "version", "total", "bytes", "paid")]
+    assert types == ["string", "int64", "decimal128(38, 2)", "binary", "bool"]
+    rests = {row["pk"]: json.loads(row["_rest"]) for row in read.to_pylist() if row["_rest"]}
+    assert (list(rests), rests["odd"]["total"], rests["odd"]["exact"]) == (["odd"], ODD["total"], ODD["exact"])
+    assert select(file.with_suffix(".duckdb.sql"), table, "count(*), sum(total)") == [(21, Decimal(192))]
+
+    # The second file has passed through another writer.
+    pyarrow.parquet.write_table(read, tmp_path / "rewritten.parquet", compression="zstd")
+    for source in (file, tmp_path / "rewritten.parquet"):
+        copy = Table(node)
+        copy.stator("import", copy.name, source)
+        assert items_of(copy) == items_of(table)
+
+
+def test_a_file_that_duckdb_has_rewritten_loses_no_edit_in_silence(node: str, tmp_path: Path) -> None:
+    table, file, edited = Table(node), tmp_path / "a.parquet", tmp_path / "b.parquet"
+    table.put("a", 1, **{"total": {"N": "1.005"}, "due-at": {"S": "noon"}, "tags": {"SS": ["x"]}})
+    assert "rounds numbers" in table.stator("export", table.name, "-o", file, "--types=total=decimal:2").err
+    for total, code, said in (("total", 0, "keep their own: due_at"), ("total + 1", 1, "different values")):
+        duckdb.sql(f"COPY (SELECT * REPLACE ({total} AS total) FROM '{file}') TO '{edited}'")
+        assert said in table.stator("import", table.name, edited, "--dry-run", code=code).err
+
+
+def test_files_of_other_writers_are_imported(node: str, tmp_path: Path) -> None:
+    table, file = Table(node), tmp_path / "rows.parquet"
+    row = {"pk": "a", "price": Decimal(DIGITS), "v": [0.5, 0.1], "to": {"city": "Köln"}, "absent": None}
+    row |= {"at": datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC), "until": datetime.date.max}
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist([row]), file)
+    duckdb.sql(f"COPY (SELECT * REPLACE ('b' AS pk) FROM '{file}') TO '{tmp_path}/duck.parquet'")
+    table.stator("import", table.name, file)
+    table.stator("import", table.name, tmp_path / "duck.parquet")
+    expected: Json = {
+        "price": {"N": DIGITS},
+        "v": {"L": [{"N": "0.5"}, {"N": "0.1"}]},
+        "to": {"M": {"city": {"S": "Köln"}}},
+    }
+    expected |= {"at": {"S": "2026-01-02T03:04:05Z"}, "until": {"S": "9999-12-31"}}
+    assert items_of(table) == {key: {"pk": {"S": key}, **expected} for key in "ab"}
+
+    pyarrow.parquet.write_table(pyarrow.table({"pk": ["c"], "ratio": [float("nan")]}), file)
+    assert "ratio" in table.stator("import", table.name, file, code=1).err
+    file.write_bytes(file.read_bytes()[:-9])
+    assert "Parquet" in table.stator("import", table.name, file, code=1).err
+    assert len(items_of(table)) == 2
+
+
+@pytest.mark.long
+def test_a_finished_export_is_converted_only_if_it_is_whole(tmp_path: Path) -> None:
+    with dev_node(tmp_path / "node") as node:
+        table, bucket = orders(node), tmp_path / "node/data/backups/lake"
+        bucket.mkdir(parents=True)
+        db, recovery = table.client, {"PointInTimeRecoveryEnabled": True}
+        db.update_continuous_backups(TableName=table.name, PointInTimeRecoverySpecification=recovery)
+        eventually(lambda: "LatestRestorableDateTime" in str(db.describe_continuous_backups(TableName=table.name)))
+        db.export_table_to_point_in_time(
+            TableArn=db.describe_table(TableName=table.name)["Table"]["TableArn"], S3Bucket="lake"
+        )
+        (summary,) = eventually(lambda: list(bucket.rglob("manifest-summary.json")))
+        convert = ("export", "--format=parquet", "--from", summary.parent.as_uri(), "--out")
+        (tmp_path / "out").mkdir()
+        table.stator(*convert, (tmp_path / "out").as_uri())
+        assert select(tmp_path / "out/duckdb.sql", table, "count(*), sum(version)") == [(21, 210)]
+        copy = Table(node)
+        copy.stator("import", copy.name, tmp_path / "out/data/part-00000.parquet")
+        assert items_of(copy) == items_of(table)
+
+        lost = max(summary.parent.glob("data/*"), key=lambda file: file.stat().st_size)
+        lost.write_bytes(gzip.compress(gzip.decompress(lost.read_bytes()).replace(b"order", b"other")))
+        assert "checksum" in table.stator(*convert, tmp_path / "partial.parquet", code=1).err
+        lost.unlink()
+        assert lost.name in table.stator(*convert, tmp_path / "partial.parquet", code=1).err
+        assert not list(tmp_path.glob("partial*"))
+
+
+@contextlib.contextmanager
+def writing(table: Table, seed: int) -> Iterator[None]:
+    """Changes and deletes items throughout the block, and at least fifty times."""
+    done, chance = threading.Event(), random.Random(seed)
+
+    def write() -> None:
+        count = 0
+        while (count := count + 1) < 50 or not done.wait(0.02):
+            table.put(f"order {chance.randrange(10, 60)}", count, **{f"new_{seed}": {"S": str(count)}})
+            table.delete(f"order {chance.randrange(10, 60)}")
+
+    with ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        try:
+            yield
+        finally:
+            done.set()
+        writer.result()
+
+
+def await_equal(folder: Path, table: Table, column: str) -> None:
+    """Waits until DuckDB's view equals the table. Then it checks that pyarrow finds the same in the files."""
+    expected = {(key, int(it["version"]["N"]), it.get(column, {}).get("S")) for key, it in items_of(table).items()}
+
+    def is_equal() -> bool:
+        with contextlib.suppress(duckdb.BinderException):
+            return select(folder / "duckdb.sql", table, f"pk, version, {column}", " ORDER BY pk") == sorted(expected)
+        return False
+
+    eventually(is_equal)
+    rows = [row for file in folder.glob("data/*.parquet") for row in pyarrow.parquet.read_table(file).to_pylist()]
+    copy = max(row["_copy"] for row in rows)
+    newest = {
+        it["_key"]: it for it in sorted(rows, key=lambda row: row["_sequence"]) if it["_copy"] == copy and it["pk"]
+    }
+    assert {(it["pk"], it["version"], it.get(column)) for it in newest.values() if it["_event"] != "REMOVE"} == expected
+
+
+def await_copies(folder: Path, count: int) -> None:
+    eventually(lambda: len(list(folder.glob("data/*-complete.parquet"))) == count, 180)
+
+
+def test_the_view_over_a_copy_and_its_changes_equals_the_table(node: str, tmp_path: Path) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+    folder = tmp_path / table.name
+    with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as worker:
+        with writing(table, 1):
+            await_copies(folder, 1)
+        await_equal(folder, table, "new_1")
+        with table.trigger(tmp_path / "rival", target) as rival:
+            rival.wait_for_error(f"belongs to the trigger {worker.name}")
+    assert DIGITS in select(folder / "duckdb.sql", table, "_rest", " WHERE pk = 'odd'")[0][0]
+    assert "history" in table.stator("import", table.name, next(folder.glob("data/*-changes-*")), code=1).err
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lost", ["items", "changes"])
+def test_lost_files_are_reported_and_a_replay_repairs_the_view(node: str, tmp_path: Path, lost: str) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+    folder = tmp_path / table.name
+    with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as worker:
+        await_copies(folder, 1)
+        with writing(table, 1):
+            worker.wait_for_delivery(1)
+        await_equal(folder, table, "new_1")
+        for file in folder.glob(f"data/*-{lost}-*"):
+            file.unlink()
+        table.delete("order 1")
+        worker.wait_for_error("the store has lost")
+        with writing(table, 2):
+            table.stator("trigger", "replay", worker.name, "--from", datetime.datetime.now(datetime.UTC).isoformat())
+            await_copies(folder, 2)
+        await_equal(folder, table, "new_2")
+
+
+def fill(table: Table, megabytes: range) -> None:
+    for number in megabytes:
+        for part in range(4):
+            table.put(f"large {number} {part}", 0, text={"S": os.urandom(125_000).hex()})
+
+
+@pytest.mark.long
+def test_a_copy_resumes_after_a_kill_while_shards_close(tmp_path: Path) -> None:
+    with dev_node(tmp_path / "node", "--stream-shard-seconds=3") as node:
+        table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+        folder = tmp_path / table.name
+        fill(table, range(60))
+        with contextlib.ExitStack() as workers:
+            with writing(table, 1):
+                with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as first:
+                    eventually(lambda: len(list(folder.glob("data/*-items-*.parquet"))) >= 2)
+                    first.process.kill()
+                assert select(folder / "duckdb.sql", table, "pk") == [], "the view shows no part of a copy"
+                workers.enter_context(table.trigger(folder / "run", target, StartingPosition="LATEST"))
+                await_copies(folder, 1)
+            await_equal(folder, table, "new_1")
+        [(repeated,)] = select(
+            folder / "duckdb.sql",
+            table,
+            "count(*) - count(DISTINCT pk)",
+            "_history WHERE _event = 'COPY' AND pk LIKE 'large%'",
+        )
+        assert repeated < 50
+
+
+@pytest.mark.long
+def test_the_memory_of_an_export_and_an_import_does_not_grow_with_the_table(tmp_path: Path) -> None:
+    def peak_megabytes(*arguments: str) -> int:
+        peak = 0
+        with subprocess.Popen([*table.stator.command, *arguments], env=table.stator.environment) as process:
+            while process.poll() is None:
+                fields = Path(f"/proc/{process.pid}/status").read_text().partition("RssAnon:")[2].split()
+                peak = max(peak, int(fields[0]) // 1024 if fields else 0)
+                time.sleep(0.02)
+        assert process.returncode == 0
+        print(arguments[0], peak, "MB")
+        return peak
+
+    with dev_node(tmp_path / "node") as node:
+        table, file = Table(node), str(tmp_path / "large.parquet")
+        fill(table, range(600))
+        assert peak_megabytes("export", table.name, "-o", file) < 250
+        assert pyarrow.parquet.read_metadata(file).num_rows == 2400
+        assert peak_megabytes("import", table.name, file) < 250

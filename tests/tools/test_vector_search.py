@@ -1,0 +1,172 @@
+"""Vector indexes in a cluster, in other Regions, under policies, and from the tools."""
+
+import json
+import math
+import os
+import random
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+from access_support import DENIED, Caller, allow, code
+from botocore.client import BaseClient
+from cli_support import Stator, dev_node, environment
+from conftest import ROOT, conformance
+from console_support import HOSTILE, labelled, press, visit
+from playwright.sync_api import Page, expect
+from regions import paired, until
+from regions_support import PORTS
+from scale_support import back_up
+from test_encryption import MARKER, marked, started
+
+pytest_plugins = ["console_fixtures"]
+
+Json = dict[str, Any]
+Vectors = dict[str, list[float]]
+INDEX = {
+    "IndexName": "similar",
+    "VectorAttribute": {"AttributeName": "v"},
+    "Dimensions": 8,
+    "DistanceFunction": "EUCLIDEAN",
+    "Projection": {"ProjectionType": "ALL"},
+}
+
+
+def numbers(vector: list[float]) -> list[Json]:
+    return [{"N": str(number)} for number in vector]
+
+
+def fill(db: BaseClient, table: str, keys: range, seed: int = 0, **attributes: Json) -> Vectors:
+    chance = random.Random(f"{keys} {seed}")
+    vectors = {str(key): [round(chance.gauss(), 4) for _ in range(8)] for key in keys}
+    left = [
+        {"PutRequest": {"Item": {"pk": {"S": k}, "v": {"L": numbers(v)}, **attributes}}} for k, v in vectors.items()
+    ]
+    while left:
+        left[:25] = db.batch_write_item(RequestItems={table: left[:25]})["UnprocessedItems"].get(table, [])
+    return vectors
+
+
+def statuses(db: BaseClient, table: str) -> list[str]:
+    described = db.describe_table(TableName=table)["Table"]
+    return [described["TableStatus"], *(it["IndexStatus"] for it in described.get("VectorIndexes", []))]
+
+
+def await_neighbours(db: BaseClient, table: str, vectors: Vectors) -> None:
+    """Waits until twenty searches find their own vector first, and 95 % of its true neighbours."""
+
+    def recall() -> float:
+        hits = 0
+        for query in random.Random(1).sample(list(vectors.values()), 20):
+            answer = db.search_vectors(TableName=table, IndexName="similar", SearchVector=numbers(query), TopK=10)
+            found = [result["Item"]["pk"]["S"] for result in answer["SearchResults"]]
+            true = [key for _, key in sorted((math.dist(query, vector), key) for key, vector in vectors.items())[:10]]
+            assert len(set(found)) == len(found)
+            if found[:1] != true[:1] or not vectors.keys() >= set(found):
+                return 0
+            hits += len(set(found) & set(true))
+        return hits / 200
+
+    until(lambda: statuses(db, table) == ["ACTIVE", "ACTIVE"], explain=lambda: statuses(db, table))
+    until(lambda: recall() >= 0.95, explain=recall)
+
+
+@pytest.mark.long
+def test_an_encrypted_index_survives_splits_a_lost_node_and_a_restore(tmp_path: Path) -> None:
+    def index_partitions() -> int:
+        return sum(it.get("indexName") == "similar" for it in region.admin("/v1/tables/docs/partitions")["partitions"])
+
+    with started(tmp_path, 3, partition_size_bytes="1048576") as region:
+        db, text = region.db, {"S": MARKER + os.urandom(500).hex()}
+        region.create_table("docs", VectorIndexes=[INDEX])
+        vectors = fill(db, "docs", range(600), text=text)
+        await_neighbours(db, "docs", vectors)
+        before = index_partitions()
+        vectors |= fill(db, "docs", range(600, 8000), text=text)
+        until(lambda: index_partitions() > before)
+        await_neighbours(region.client(node=2), "docs", vectors)
+
+        region.kill(2)
+        vectors |= fill(db, "docs", range(0, 8000, 3), seed=1)
+        for key in map(str, range(200)):
+            db.delete_item(TableName="docs", Key={"pk": {"S": key}})
+            del vectors[key]
+        await_neighbours(db, "docs", vectors)
+        region.start(2)
+        until(region.is_ready)
+        for node in range(3):
+            await_neighbours(region.client(node=node), "docs", vectors)
+
+        db.restore_table_from_backup(BackupArn=back_up(region, "docs"), TargetTableName="restored")
+        await_neighbours(db, "restored", vectors)
+        assert marked(tmp_path) == set()
+
+
+@pytest.mark.long
+def test_an_index_follows_to_another_region(tmp_path: Path) -> None:
+    with paired(tmp_path, PORTS) as (berlin, paris):
+        berlin.create_table("docs", VectorIndexes=[INDEX])
+        vectors = fill(berlin.db, "docs", range(30))
+        berlin.replicate("docs", paris)
+        vectors |= fill(paris.db, "docs", range(30, 60))
+        for region in (berlin, paris):
+            await_neighbours(region.db, "docs", vectors)
+        paris.db.update_table(TableName="docs", VectorIndexUpdates=[{"Delete": {"IndexName": "similar"}}])
+        until(lambda: statuses(berlin.db, "docs") == statuses(paris.db, "docs") == ["ACTIVE"])
+        berlin.db.update_table(TableName="docs", VectorIndexUpdates=[{"Create": INDEX}])
+        await_neighbours(paris.db, "docs", vectors)
+
+
+@pytest.mark.long
+def test_expired_items_leave_an_index_whose_codes_do_not_fit_the_cache(tmp_path: Path) -> None:
+    with dev_node(tmp_path / "node", "--ttl-scan-seconds=1", "--vector-cache-bytes=1000") as url:
+        db = conformance.make_client(url)
+        table = conformance.create_table(db, VectorIndexes=[INDEX])
+        lasting = fill(db, table, range(2000))
+        await_neighbours(db, table, lasting | fill(db, table, range(2000, 2300), ends={"N": str(int(time.time()))}))
+        db.update_time_to_live(TableName=table, TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
+        await_neighbours(db, table, lasting)
+
+
+def test_a_search_needs_its_action_on_the_index(tmp_path: Path) -> None:
+    with started(tmp_path, has_key=False) as region:
+        root = Caller(region.url("api"))
+        table = root.new_table(VectorIndexes=[INDEX])
+        search = {"TableName": table["TableName"], "IndexName": "similar", "SearchVector": numbers([1] * 8), "TopK": 1}
+        for statement, outcome in (
+            (allow("dynamodb:SearchVectors", table["VectorIndexes"][0]["IndexArn"]), None),
+            (allow("dynamodb:SearchVectors", table["TableArn"]), DENIED),
+            (allow(["dynamodb:Query", "dynamodb:Scan"]), DENIED),
+        ):
+            assert code(root.new_user(statement).call("SearchVectors", search)) == outcome
+
+
+def test_the_command_line_and_the_console_search(node: str, page: Page, tmp_path: Path) -> None:
+    stator = Stator("--endpoint", node)
+    stator("create-table", "notes", "id", "--vector-index=similar=v,2,euclidean,hash=team,filter=year:N")
+    rows = [(HOSTILE, "a", 2025, [1, 0]), ("new", "a", 2026, [1, 2]), ("foreign", "b", 2026, [1, 0])]
+    lines = (json.dumps(dict(zip(("id", "team", "year", "v"), row, strict=True))) for row in rows)
+    (tmp_path / "notes.jsonl").write_text("\n".join(lines))
+    stator("import", "notes", tmp_path / "notes.jsonl")
+    until(lambda: len(stator.lines("search", "notes", "[1, 0]", "--filter=team = 'a'")) == 2)
+    found = stator.lines("search", "notes", "[1, 0]", "--filter=team = 'a' AND year > 2025", "--attributes=id")
+    assert found == [{"Score": 2, "Item": {"id": "new"}}]
+    assert "HASH" in stator("search", "notes", "[1, 0]", code=1).err
+
+    visit(page, node, "tables/notes/vectors")
+    labelled(page, "Search vector").fill("[1, 0]")
+    labelled(page, "team").fill("a")
+    press(page, "Search")
+    expect(page.locator("tbody tr")).to_contain_text([HOSTILE, "2.0000"])
+    press(page.locator("tbody tr").last, "Similar")
+    expect(page.locator("tbody tr")).to_contain_text(["new", HOSTILE])
+
+
+@pytest.mark.long
+@pytest.mark.skipif("STATOR_CLIENTS" not in os.environ, reason="needs the programs of client-requirements.txt")
+def test_langchain_works_unchanged(node: str) -> None:
+    command = [f"{os.environ['STATOR_CLIENTS']}/python", str(ROOT / "tests/tools/langchain_search.py")]
+    variables = environment(AWS_ENDPOINT_URL=node, AWS_DEFAULT_REGION=conformance.REGION)
+    subprocess.run(command, env=variables, check=True, timeout=300)
