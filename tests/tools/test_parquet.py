@@ -74,7 +74,7 @@ def test_an_export_has_typed_columns_and_imports_as_it_was(node: str, tmp_path: 
 
 def test_a_file_that_duckdb_has_rewritten_loses_no_edit_in_silence(node: str, tmp_path: Path) -> None:
     table, file, edited = Table(node), tmp_path / "a.parquet", tmp_path / "b.parquet"
-    table.put("a", 1, **{"total": {"N": "1.005"}, "due-at": {"S": "noon"}, "tags": {"SS": ["x"]}})
+    table.put("a", 1, total={"N": "1.005"}, tags={"SS": ["x"]}, **{"due-at": {"S": "noon"}})
     assert "rounds numbers" in table.stator("export", table.name, "-o", file, "--types=total=decimal:2").err
     for total, code, said in (("total", 0, "keep their own: due_at"), ("total + 1", 1, "different values")):
         duckdb.sql(f"COPY (SELECT * REPLACE ({total} AS total) FROM '{file}') TO '{edited}'")
