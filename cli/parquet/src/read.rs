@@ -90,13 +90,13 @@ impl Rows {
             if name == REST || *field == Field::Null {
                 continue;
             }
-            let value = value_of(field, kind).with_context(|| format!("the column {name:?}"))?;
+            let value = value_of(field, kind).with_context(|| format!("the column {name:?}"));
             match item.get(attribute) {
                 Some(exact) => ensure!(
-                    agrees(field, &value, exact),
+                    agrees(field, value.ok().as_ref(), exact),
                     "the column {name:?} and {REST} have different values for it: remove one"
                 ),
-                None => drop(item.insert(attribute.clone(), value)),
+                None => drop(item.insert(attribute.clone(), value?)),
             }
         }
         Ok(item)
@@ -112,16 +112,20 @@ impl Iterator for Rows {
 }
 
 /// Whether a column has what an export writes there for `exact`. If not, somebody has edited one of the two.
-fn agrees(field: &Field, value: &AttributeValue, exact: &AttributeValue) -> bool {
+fn agrees(field: &Field, value: Option<&AttributeValue>, exact: &AttributeValue) -> bool {
     let kind = match field {
         Field::Decimal(it) => ColumnType::Decimal(it.scale().try_into().unwrap_or(0)),
         Field::Long(_) => ColumnType::Integer,
-        Field::Double(_) => ColumnType::Double,
+        // The nearest double may be beyond the range of numbers, and so have no `value`.
+        Field::Double(it) => {
+            return Cell::of(exact, ColumnType::Double)
+                .is_some_and(|(cell, _)| cell == Cell::Double(*it));
+        }
         _ => ColumnType::Json,
     };
     let cell = |value| Cell::of(value, kind).map(|(cell, _)| cell);
     // Some writers turn a column of JSON into one of strings.
-    cell(exact) == cell(value)
+    value.is_some_and(|value| cell(exact) == cell(value))
         || matches!((field, cell(exact)), (Field::Str(text), Some(Cell::Bytes(json))) if text.as_bytes() == json)
 }
 

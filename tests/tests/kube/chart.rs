@@ -36,7 +36,7 @@ fn the_chart_renders_what_its_values_say() {
     let objects = rendered(&[]).unwrap();
     let definitions: Vec<_> =
         objects.iter().filter(|object| object["kind"] == "CustomResourceDefinition").collect();
-    assert_eq!(definitions.len(), 11);
+    assert_eq!(definitions.len(), 12);
     for definition in definitions {
         let policy = &definition["metadata"]["annotations"]["helm.sh/resource-policy"];
         assert_eq!(policy, "keep", "{definition}");
