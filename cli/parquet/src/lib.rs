@@ -1,7 +1,7 @@
 //! Items as Parquet files, and back (ADR 0060).
 //!
 //! Each top-level attribute gets a typed column. A value that its column cannot hold exactly is also in the column `_rest`, as DynamoDB
-//! JSON, so a file loses nothing. The crate knows neither tables on a server nor where a file lies.
+//! JSON, so a file loses nothing. The crate calls neither a database nor an object store.
 
 mod cell;
 mod field;

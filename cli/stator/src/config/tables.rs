@@ -143,7 +143,7 @@ pub struct IndexArgument {
     pub keys: Vec<KeyArgument>,
 }
 
-/// A vector index as a flag gives it.
+/// The parsed value of `--vector-index`.
 #[derive(Clone, Debug)]
 pub struct VectorIndexArgument {
     /// The index.

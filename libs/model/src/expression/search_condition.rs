@@ -8,7 +8,7 @@ use crate::key::{KeyAttribute, ScalarType};
 use crate::limits::SEARCH_CONDITIONS_MAX;
 use crate::value::AttributeValue;
 
-/// A parsed condition. Without a text it holds for every entry.
+/// A parsed condition. If the request has none, every entry matches.
 #[derive(Debug, Clone)]
 pub struct SearchCondition {
     tree: Tree,
