@@ -197,7 +197,7 @@ impl<'j> Comparison<'j> {
         let (segments, rules) = (self.job.migration.segments, &Arc::new(self.rules.clone()));
         let scan_segment = |segment| async move {
             let (mut scan, mut sum) = (table.scan(segment, segments, None), 0);
-            while let Some(page) = scan.next().await? {
+            while let Some(page) = table.next_page(&mut scan).await? {
                 let (items, rules) = (page.items.len() as u64, Arc::clone(rules));
                 let hash = move || rules.fingerprints(&page.items);
                 let hashed = self.job.migration.tasks.spawn_blocking("hash items", hash).await;

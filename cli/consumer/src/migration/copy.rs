@@ -65,7 +65,7 @@ pub(super) async fn costs(job: &Job<'_>) -> Result<Costs> {
 
 async fn copy_segment(job: &Job<'_>, segment: u16, mut checkpoint: Checkpoint) -> Result<()> {
     let mut scan = job.source.scan(segment, job.plan.value.segments, checkpoint.after.clone());
-    let mut next = scan.next().await?;
+    let mut next = job.source.next_page(&mut scan).await?;
     while let Some(page) = next {
         check_time(job)?;
         let items = page.items.len() as u64;
@@ -83,7 +83,7 @@ async fn copy_segment(job: &Job<'_>, segment: u16, mut checkpoint: Checkpoint) -
             job.migration.progress.send_modify(|progress| progress.copied_items += items);
             anyhow::Ok(())
         };
-        (next, ()) = futures::try_join!(scan.next(), write)?;
+        (next, ()) = futures::try_join!(job.source.next_page(&mut scan), write)?;
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ impl Pacer {
     }
 
     /// Waits until the rate has paid for all units so far.
-    pub async fn wait(&self) {
+    pub(super) async fn wait(&self) {
         let paid_at = *self.paid_at.lock();
         if paid_at > Instant::now() {
             sleep_until(paid_at).await;
@@ -65,7 +65,7 @@ impl Pacer {
     }
 
     /// Counts the units that a read has consumed.
-    pub fn charge(&self, units: f64) {
+    pub(super) fn charge(&self, units: f64) {
         let cost = Duration::try_from_secs_f64(units / self.units_per_second()).unwrap_or_default();
         let (now, mut paid_at) = (Instant::now(), self.paid_at.lock());
         *paid_at = (*paid_at).max(now.checked_sub(BURST).unwrap_or(now)) + cost;

@@ -160,7 +160,7 @@ async fn active(table: &Table) -> Result<Description> {
 async fn check_unused(target: &Table) -> Result<()> {
     let name = &target.name;
     let mut scan = target.scan(0, 1, None);
-    while let Some(page) = scan.next().await? {
+    while let Some(page) = target.next_page(&mut scan).await? {
         if !page.items.is_empty() {
             bail!(Failure(format!(
                 "the target table {name} has items, which the migration would overwrite or delete: \

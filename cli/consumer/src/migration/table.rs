@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::description::Description;
 use super::item::{Key, KeyNames, parse};
 use super::pace::{Pacer, READ_UNIT_BYTES};
+use super::scan::{Page, Scan, Segment, bytes};
 use super::{Progress, ReadRate};
 use crate::{renewal, ttl};
 
@@ -24,8 +25,6 @@ use crate::{renewal, ttl};
 pub(super) const GET_KEYS_MAX: usize = 25;
 /// How long a table may process nothing of a batch.
 pub(super) const THROTTLING_TIMEOUT: Duration = Duration::from_secs(300);
-/// Assumed until a page shows better. Too much costs only one short page.
-const ITEM_BYTES_FIRST: u64 = 16 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Table {
@@ -41,30 +40,6 @@ pub(super) struct Table {
 pub(super) enum Side {
     Source,
     Target,
-}
-
-/// A strongly consistent scan of one segment.
-pub(super) struct Scan<'t> {
-    table: &'t Table,
-    segment: u16,
-    segments: u16,
-    after: Option<Value>,
-    item_bytes: u64,
-    is_done: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Page {
-    pub(super) items: Vec<Box<RawValue>>,
-    pub(super) last_evaluated_key: Option<Value>,
-    consumed_capacity: Option<Consumed>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Consumed {
-    capacity_units: Option<f64>,
 }
 
 impl Table {
@@ -107,8 +82,16 @@ impl Table {
         Ok(ttl::attribute(&answer))
     }
 
-    pub(super) fn scan(&self, segment: u16, segments: u16, after: Option<Value>) -> Scan<'_> {
-        Scan { table: self, segment, segments, after, item_bytes: ITEM_BYTES_FIRST, is_done: false }
+    /// Returns a strongly consistent scan, for [`Self::next_page`].
+    pub(super) fn scan(&self, number: u16, total: u16, after: Option<Value>) -> Scan<'_> {
+        let pacer = self.pacer.as_deref();
+        Scan::new(Segment { table: &self.name, number, total, is_consistent: true, pacer }, after)
+    }
+
+    /// As [`Scan::next`], but it waits for the renewal of an expired key.
+    pub(super) async fn next_page(&self, scan: &mut Scan<'_>) -> Result<Option<Page>> {
+        let Some(request) = scan.next_request().await else { return Ok(None) };
+        Ok(Some(scan.advance(self.call("Scan", &request).await?)))
     }
 
     /// The items that exist among at most [`GET_KEYS_MAX`] keys, read with strong consistency.
@@ -179,46 +162,6 @@ impl Table {
     }
 }
 
-impl Page {
-    /// The read units that the page has cost.
-    pub(super) fn units(&self) -> f64 {
-        let reported = self.consumed_capacity.as_ref().and_then(|it| it.capacity_units);
-        reported.unwrap_or_else(|| bytes(&self.items).div_ceil(READ_UNIT_BYTES) as f64)
-    }
-}
-
-impl Scan<'_> {
-    pub(super) async fn next(&mut self) -> Result<Option<Page>> {
-        if self.is_done {
-            return Ok(None);
-        }
-        let Self { table, segment, segments, .. } = *self;
-        let mut request = json!({
-            "TableName": table.name,
-            "Segment": segment,
-            "TotalSegments": segments,
-            "ConsistentRead": true,
-            "ReturnConsumedCapacity": "TOTAL",
-        });
-        let limit = table.pacer.as_ref().map(|pacer| pacer.page_items(segments, self.item_bytes));
-        let optional =
-            [("Limit", limit.map(Value::from)), ("ExclusiveStartKey", self.after.clone())];
-        if let Some(request) = request.as_object_mut() {
-            request
-                .extend(optional.into_iter().filter_map(|(name, set)| Some((name.into(), set?))));
-        }
-        table.wait().await;
-        let page: Page = table.call("Scan", &request).await?;
-        let page_bytes = bytes(&page.items);
-        table.charge(page.units());
-        self.item_bytes =
-            page_bytes.checked_div(page.items.len() as u64).unwrap_or(self.item_bytes);
-        self.after.clone_from(&page.last_evaluated_key);
-        self.is_done = self.after.is_none();
-        Ok(Some(page))
-    }
-}
-
 /// `None` if the table does not exist.
 pub(super) async fn describe(
     client: &Client,
@@ -233,8 +176,4 @@ pub(super) async fn describe(
         Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => Ok(None),
         answer => answer.map(|answer| Some(answer.table)),
     }
-}
-
-fn bytes(items: &[Box<RawValue>]) -> u64 {
-    items.iter().map(|item| item.get().len() as u64).sum()
 }

@@ -1,26 +1,13 @@
 //! Reads a table, in several segments at the same time.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use futures::future::try_join_all;
-use serde::Deserialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use stator_client::Client;
-use stator_consumer::migration::{Pacer, ReadRate};
-use stator_model::json::parse_items;
+use stator_consumer::migration::{Pacer, ReadRate, Scan, Segment};
 
 use super::Pages;
 use crate::config::ExportOptions;
 use crate::table::describe;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Page {
-    items: Box<RawValue>,
-    last_evaluated_key: Option<Value>,
-    #[serde(default)]
-    consumed_capacity: Value,
-}
 
 pub(super) async fn read(
     client: &Client,
@@ -35,29 +22,15 @@ pub(super) async fn read(
         )?),
         None => None,
     };
-    let read_segment = async |segment| {
-        let mut request = json!({"TableName": table, "Segment": segment, "TotalSegments": options.segments, "ConsistentRead": options.consistent});
-        let mut more =
-            pacer.as_ref().map(|_| ("ReturnConsumedCapacity".to_owned(), json!("TOTAL")));
-        loop {
-            request.as_object_mut().context("a request is an object")?.extend(more);
-            let page: Page = client.read("Scan", &request).await?;
-            let items = parse_items(page.items.get().as_bytes())
-                .context("the service sent an invalid item")?;
-            if let Some(pacer) = &pacer {
-                pacer.charge(
-                    page.consumed_capacity
-                        .get("CapacityUnits")
-                        .and_then(Value::as_f64)
-                        .unwrap_or(0.0),
-                );
-                pacer.wait().await;
-            }
-            more = page.last_evaluated_key.map(|key| ("ExclusiveStartKey".to_owned(), key));
-            if pages.send(items).await.is_err() || more.is_none() {
-                return anyhow::Ok(());
+    let (total, is_consistent, pacer) = (options.segments, options.consistent, pacer.as_ref());
+    let read_segment = async |number| {
+        let mut scan = Scan::new(Segment { table, number, total, is_consistent, pacer }, None);
+        while let Some(page) = scan.next(client).await? {
+            if pages.send(page.parse()?).await.is_err() {
+                break;
             }
         }
+        anyhow::Ok(())
     };
-    try_join_all((0..options.segments).map(read_segment)).await.map(drop)
+    try_join_all((0..total).map(read_segment)).await.map(drop)
 }

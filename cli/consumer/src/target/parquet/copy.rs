@@ -3,18 +3,17 @@
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stator_model::Item;
-use stator_model::json::parse_items;
 use stator_parquet::{Census, Event};
 
 use super::{ENTRY, Parquet, Published};
+use crate::migration::{Scan, Segment};
 use crate::reader::{Shard, Start};
 use crate::target::fingerprint;
 
 /// A file of the scan ends after this much JSON, or this many items. It is built in memory.
-const PART_BYTES: usize = 8 << 20;
+const PART_BYTES: u64 = 8 << 20;
 const PART_ITEMS: usize = 50_000;
 
 /// The newest copy, as all workers know it.
@@ -27,11 +26,11 @@ pub(super) struct TableCopy {
     pub(super) first_part: Option<String>,
     /// A file that an older copy of the folder would lack.
     pub(super) newest_file: Option<String>,
-    scan: Scan,
+    scan: ScanState,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-enum Scan {
+enum ScanState {
     /// The worker of `shard` continues after the key `after`.
     Running {
         shard: String,
@@ -40,30 +39,21 @@ enum Scan {
     Complete,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Page {
-    items: Box<RawValue>,
-    last_evaluated_key: Option<Value>,
-    #[serde(default)]
-    consumed_capacity: Value,
-}
-
 impl Parquet {
     /// Begins the copy of the shard's epoch if there is none, and runs its scan if that belongs to this shard.
     pub(in crate::target) async fn prepare(&self, shard: &Shard) -> Result<()> {
         let epoch = shard.epoch();
         self.begin(shard).await?;
         let mut copy = self.ready(epoch, &Census::default()).await?;
-        while let Scan::Running { shard: owner, after } = copy.scan
+        while let ScanState::Running { shard: owner, after } = copy.scan
             && owner == shard.id()
         {
             if let Start::At(start) = shard.start() {
                 ensure!(start <= self.now(), "the copy waits for the starting position, {start}");
             }
             let scan = match self.copy_part(epoch, after).await.context("cannot copy the table")? {
-                None => Scan::Complete,
-                after => Scan::Running { shard: owner, after },
+                None => ScanState::Complete,
+                after => ScanState::Running { shard: owner, after },
             };
             copy = self
                 .change(epoch, |copy| {
@@ -107,7 +97,7 @@ impl Parquet {
             },
             first_part: None,
             newest_file: None,
-            scan: Scan::Running { shard: shard.id().to_owned(), after: None },
+            scan: ScanState::Running { shard: shard.id().to_owned(), after: None },
         };
         // If another shard comes first, its copy counts.
         self.state.swap(ENTRY, held.as_ref().map(|entry| &entry.version), &copy).await.map(drop)
@@ -115,26 +105,17 @@ impl Parquet {
 
     /// Writes the next file of the scan. Returns its last key, or `None` if the copy is complete.
     async fn copy_part(&self, epoch: u64, first: Option<Value>) -> Result<Option<Value>> {
-        let (mut rows, mut bytes, mut after) = (Vec::new(), 0, first.clone());
+        let (table, pacer) = (&self.source.table, Some(&self.pacer));
+        let whole = Segment { table, number: 0, total: 1, is_consistent: true, pacer };
+        let mut scan = Scan::new(whole, first.clone());
+        let (mut rows, mut bytes, mut after) = (Vec::new(), 0, None);
         let row = |item, name: &str| self.row(item, name.to_owned(), String::new(), self.now());
-        loop {
-            let mut request = json!({"TableName": self.source.table, "ConsistentRead": true, "ReturnConsumedCapacity": "TOTAL"});
-            if let Some((request, after)) = request.as_object_mut().zip(after) {
-                request.insert("ExclusiveStartKey".to_owned(), after);
-            }
-            self.pacer.wait().await;
-            let page: Page = self.state.client().read("Scan", &request).await?;
-            self.pacer.charge(
-                page.consumed_capacity.get("CapacityUnits").and_then(Value::as_f64).unwrap_or(0.0),
-            );
-            let items = parse_items(page.items.get().as_bytes())
-                .ok()
-                .context("Scan returned an invalid item")?;
-            rows.extend(items.into_iter().map(|item| row(item, Event::COPY)));
-            (bytes, after) = (bytes + page.items.get().len(), page.last_evaluated_key);
-            if after.is_none() || bytes >= PART_BYTES || rows.len() >= PART_ITEMS {
-                break;
-            }
+        while bytes < PART_BYTES
+            && rows.len() < PART_ITEMS
+            && let Some(page) = scan.next(self.state.client()).await?
+        {
+            rows.extend(page.parse()?.into_iter().map(|item| row(item, Event::COPY)));
+            (bytes, after) = (bytes + page.bytes(), page.last_evaluated_key);
         }
         tracing::info!(
             items = rows.len(),
