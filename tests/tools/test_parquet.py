@@ -6,6 +6,7 @@ import gzip
 import json
 import os
 import random
+import signal
 import subprocess
 import threading
 import time
@@ -20,7 +21,8 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 from cli_support import dev_node, eventually
-from target_support import Json, Table
+from conftest import conformance
+from target_support import Json, Table, secret, started
 
 DIGITS = "1234567890.1234567890123456789012345678"
 ODD: Json = {
@@ -205,6 +207,50 @@ def test_lost_files_are_reported_and_a_replay_repairs_the_view(node: str, tmp_pa
             table.stator("trigger", "replay", worker.name, "--from", datetime.datetime.now(datetime.UTC).isoformat())
             await_copies(folder, 2)
         await_equal(folder, table, "new_2")
+
+
+@pytest.mark.long
+def test_a_table_that_returns_with_another_key_gets_a_new_copy(node: str, tmp_path: Path) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+    folder, db = tmp_path / table.name, table.client
+    with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as worker:
+        await_copies(folder, 1)
+        # A worker that sees the new table before the replay ends with an error.
+        worker.process.send_signal(signal.SIGSTOP)
+        db.delete_table(TableName=table.name)
+        eventually(lambda: table.name not in db.list_tables()["TableNames"])
+        keys = (("pk", "HASH", "S"), ("version", "RANGE", "N"))
+        described = db.create_table(
+            TableName=table.name,
+            BillingMode="PAY_PER_REQUEST",
+            KeySchema=[{"AttributeName": name, "KeyType": role} for name, role, _ in keys],
+            AttributeDefinitions=[{"AttributeName": name, "AttributeType": kind} for name, _, kind in keys],
+            StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"},
+        )["TableDescription"]
+        db.get_waiter("table_exists").wait(TableName=table.name, WaiterConfig={"Delay": 1})
+        table.stator("trigger", "replay", worker.name, "--from=TRIM_HORIZON")
+        worker.process.send_signal(signal.SIGCONT)
+        await_copies(folder, 2)
+        table.put("a", 1)
+        table.put("a", 2)
+        eventually(lambda: select(folder / "duckdb.sql", table, "pk", " WHERE version = 2"))
+        assert select(folder / "duckdb.sql", table, "pk, version", " ORDER BY 2") == [("a", 1), ("a", 2)]
+    assert json.loads((folder / "dataset.json").read_text())["owner"]["tableId"] == described["TableId"]
+
+
+def test_an_export_finds_a_missing_bucket_before_it_reads(node: str, tmp_path: Path) -> None:
+    table, (port,) = orders(node), conformance.free_ports(1)
+    key = secret(tmp_path / "key", {"AWS_ACCESS_KEY_ID": "lake", "AWS_SECRET_ACCESS_KEY": "secret-of-the-lake"})
+    (tmp_path / "objects/lake").mkdir(parents=True)
+    server = [os.environ["STATOR_S3_SERVER"], str(tmp_path / "objects"), f"--port={port}"]
+    server += ["--access-key-id=lake", "--secret-access-key=secret-of-the-lake"]
+    export = ["export", table.name, "--format=parquet", f"--store-credentials={key}"]
+    export += [f"--store-endpoint=http://127.0.0.1:{port}", "--out"]
+    with started(server, tmp_path / "s3.log", port=port):
+        (said,) = table.stator(*export, "s3://typo/orders", code=1).err.splitlines()
+        assert "NoSuchBucket" in said
+        table.stator(*export, "s3://lake/orders")
+        assert "choose an empty folder" in table.stator(*export, "s3://lake/orders", code=1).err
 
 
 def fill(table: Table, megabytes: range) -> None:

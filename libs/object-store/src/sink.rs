@@ -18,7 +18,7 @@ pub use self::location::Location;
 use crate::client::Client;
 use crate::place::Service;
 use crate::redaction::Redaction;
-use crate::refusal::summary;
+use crate::refusal::{is_missing, summary};
 
 /// The time for writing one file: a batch of 6 MB, at one megabit a second.
 const PUT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,6 +40,7 @@ pub struct SinkSettings<'a> {
 /// A client that writes and reads files below the prefix of a store.
 pub struct Sink {
     client: Client,
+    service: Service,
     prefix: Path,
 }
 
@@ -85,13 +86,17 @@ impl Sink {
                 build(http.with_no_system_certificates(true))
                     .map_err(|_| anyhow!(summary(&error, &redaction)))
             })?;
-        Ok(Self { client, prefix: prefix.clone() })
+        Ok(Self { client, service: *service, prefix: prefix.clone() })
     }
 
     /// Returns a sink in an existing directory. A missing volume must not turn into a folder of the container, which is lost with it.
     fn directory(path: &FilePath) -> Result<Self> {
         ensure!(path.is_dir(), "there is no folder {}", path.display());
-        Ok(Self { client: Client::directory(path)?, prefix: Path::default() })
+        Ok(Self {
+            client: Client::directory(path)?,
+            service: Service::Directory,
+            prefix: Path::default(),
+        })
     }
 
     /// Writes or replaces the file whose path below the prefix has the segments `parts`.
@@ -110,8 +115,13 @@ impl Sink {
     #[boxed]
     pub async fn size(&self, parts: &[String]) -> Result<Option<u64>, String> {
         self.answer(async {
-            match self.client.store.head(&self.path(parts)).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
+            // An answer to HEAD has no error code, so its 404 could also mean a missing bucket or a gateway without a backend.
+            let (store, path) = (&self.client.store, self.path(parts));
+            match store.head(&path).await {
+                Err(object_store::Error::NotFound { .. }) => match store.get(&path).await {
+                    Err(error) if is_missing(self.service, &error) => Ok(None),
+                    found => found.map(|file| Some(file.meta.size)),
+                },
                 found => found.map(|file| Some(file.size)),
             }
         })
