@@ -154,6 +154,8 @@ def test_the_command_line_and_the_console_search(node: str, page: Page, tmp_path
     found = stator.lines("search", "notes", "[1, 0]", "--filter=team = 'a' AND year > 2025", "--attributes=id")
     assert found == [{"Score": 2, "Item": {"id": "new"}}]
     assert "HASH" in stator("search", "notes", "[1, 0]", code=1).err
+    (tmp_path / "v.npy").write_bytes(b"\x93NUMPY\x01\x00")
+    assert "savetxt" in stator("search", "notes", "--file", tmp_path / "v.npy", code=1).err
 
     visit(page, node, "tables/notes/vectors")
     labelled(page, "Search vector").fill("[1, 0]")

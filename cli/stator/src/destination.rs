@@ -38,8 +38,12 @@ impl Destination {
             bail!("{} exists; --force replaces it", path.display());
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let written = NamedTempFile::new_in(folder.unwrap_or_else(|| Path::new(".")))
-            .with_context(|| format!("{} cannot be written", path.display()))?;
+        // After SIGKILL the file stays, so its name says what it is.
+        let written = NamedTempFile::with_prefix_in(
+            ".stator-incomplete-",
+            folder.unwrap_or_else(|| Path::new(".")),
+        )
+        .with_context(|| format!("{} cannot be written", path.display()))?;
         Ok(Self::File { written, path, replace })
     }
 

@@ -54,6 +54,10 @@ pub(crate) async fn search(target: &Target, options: SearchOptions) -> Result<Ex
                 &target.tasks,
             )
             .await?;
+            ensure!(
+                !input.bytes.starts_with(b"\x93NUMPY"),
+                "the vector is a binary file of NumPy; save it with numpy.savetxt"
+            );
             parse_vector(
                 &text::decode(&input.bytes).map_err(|problem| anyhow!("the vector {problem}"))?,
             )?
