@@ -2,6 +2,7 @@
 //!
 //! Each phase runs in a process of its own, so that its output and its processor time can be told from those of the others.
 
+mod disk;
 mod junit;
 mod long;
 mod phase;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
-use super::junit;
 use super::phase::Phase::{self, *};
 use super::report::{Outcome, Times};
+use super::{disk, junit};
 use crate::linted;
 
 type Lane = Vec<Phase>;
@@ -63,6 +63,9 @@ pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
 pub(super) fn run(stages: &[Stage]) -> Result<Vec<Outcome>> {
     let mut outcomes: Vec<Outcome> = Vec::new();
     for stage in stages {
+        if stage.len() > 1 && stage.iter().flatten().any(|phase| phase.needs_a_cluster()) {
+            disk::check()?;
+        }
         let is_built = outcomes.iter().any(|outcome| outcome.phase == Build);
         let run_lane = |lane: &Lane| -> Result<Vec<Outcome>> {
             let is_live = |phase| stage.len() == 1 || phase == Build;
