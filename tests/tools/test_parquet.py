@@ -233,8 +233,9 @@ def test_a_table_that_returns_with_another_key_gets_a_new_copy(node: str, tmp_pa
         await_copies(folder, 2)
         table.put("a", 1)
         table.put("a", 2)
-        eventually(lambda: select(folder / "duckdb.sql", table, "pk", " WHERE version = 2"))
+        eventually(lambda: select(folder / "duckdb.sql", table, "pk", " WHERE pk = 'a' AND version = 2"))
         assert select(folder / "duckdb.sql", table, "pk, version", " ORDER BY 2") == [("a", 1), ("a", 2)]
+    assert len(list(folder.glob("data/*-complete.parquet"))) == 2, "no copy mixes the old stream and the new table"
     assert json.loads((folder / "dataset.json").read_text())["owner"]["tableId"] == described["TableId"]
 
 

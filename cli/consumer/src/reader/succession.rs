@@ -87,6 +87,11 @@ impl Wanted {
         Self { table, stream_arn, may_begin: true, is_pinned: true, ..Self::default() }
     }
 
+    /// Whether this stream or its table is newer than `stream_arn`. A stale description supersedes nothing.
+    pub(crate) fn supersedes(&self, stream_arn: &str) -> bool {
+        matches!(self.relation(stream_arn, None), Relation::Earlier | Relation::Replaced)
+    }
+
     /// `table_id` is that of the checkpoints. Earlier releases have stored none, and then the times decide: no stream is older
     /// than its table.
     fn relation(&self, stream_arn: &str, table_id: Option<&str>) -> Relation {

@@ -9,7 +9,7 @@ use stator_parquet::{Census, Event};
 
 use super::{ENTRY, Parquet, Published};
 use crate::migration::{Scan, Segment};
-use crate::reader::{Shard, Start};
+use crate::reader::{Shard, Start, Wanted};
 use crate::target::fingerprint;
 
 /// A file of the scan ends after this much JSON, or this many items. It is built in memory.
@@ -36,7 +36,7 @@ enum ScanState {
         shard: String,
         after: Option<Value>,
     },
-    Complete,
+    Ended,
 }
 
 impl Parquet {
@@ -52,7 +52,7 @@ impl Parquet {
                 ensure!(start <= self.now(), "the copy waits for the starting position, {start}");
             }
             let scan = match self.copy_part(epoch, after).await.context("cannot copy the table")? {
-                None => ScanState::Complete,
+                None => ScanState::Ended,
                 after => ScanState::Running { shard: owner, after },
             };
             copy = self
@@ -103,8 +103,11 @@ impl Parquet {
         self.state.swap(ENTRY, held.as_ref().map(|entry| &entry.version), &copy).await.map(drop)
     }
 
-    /// Writes the next file of the scan. Returns its last key, or `None` if the copy is complete.
+    /// Writes the next file of the scan. Returns its last key, or `None` if the scan has ended.
     async fn copy_part(&self, epoch: u64, first: Option<Value>) -> Result<Option<Value>> {
+        if self.is_superseded().await? {
+            return Ok(None);
+        }
         let (table, pacer) = (&self.source.table, Some(&self.pacer));
         let whole = Segment { table, number: 0, total: 1, is_consistent: true, pacer };
         let mut scan = Scan::new(whole, first.clone());
@@ -125,10 +128,27 @@ impl Parquet {
         // Both ends are in the name, so a worker that has lost the shard cannot replace a file by a shorter one.
         let range = fingerprint([json!([first, after]).to_string().as_bytes()]);
         self.write(epoch, &format!("items-{range}"), rows).await?;
-        if after.is_none() {
+        if after.is_none() && !self.is_superseded().await? {
             self.write(epoch, "complete", vec![row(Item::new(), Event::COMPLETE)]).await?;
         }
         Ok(after)
+    }
+
+    /// Whether the table of this name has a newer stream, or is another table. Its items then do not fit the records of this stream.
+    /// Such a copy stays incomplete, so the view never shows it. The next stream gets its own.
+    async fn is_superseded(&self) -> Result<bool> {
+        let request = json!({"TableName": self.source.table});
+        let described: Value = self.state.client().read("DescribeTable", &request).await?;
+        let table = described.get("Table").context("DescribeTable returned no table")?;
+        let own = &self.source.stream_arn;
+        let is_superseded = Wanted::latest_of(&self.source.table, table).supersedes(own);
+        if is_superseded {
+            tracing::warn!(
+                stream = own,
+                "abandoning the copy: this is not the table's latest stream"
+            );
+        }
+        Ok(is_superseded)
     }
 
     fn now(&self) -> Timestamp {
