@@ -78,11 +78,13 @@ def load_stator(region: Region, vectors: Vectors) -> Search:
 
 
 @contextlib.contextmanager
-def postgres(programs: Path, port: int) -> Iterator[psycopg.Connection]:
-    """PostgreSQL refuses to run as root, and another user may not reach root's files. So it runs from a copy."""
+def postgres(port: int) -> Iterator[psycopg.Connection]:
+    """Installs PostgreSQL in a temporary folder. It refuses to run as root, and others may not reach root's cache."""
     user = "nobody" if os.geteuid() == 0 else None
     with tempfile.TemporaryDirectory() as folder:
-        programs = shutil.copytree(programs.parent, Path(folder, "programs"), symlinks=True) / "bin"
+        programs = Path(folder, "programs/bin")
+        create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
+        subprocess.run([*create, f"--prefix={programs.parent}", "pgvector=0.8.1", "postgresql=18"], check=True)
         if user:
             shutil.chown(folder, user)
 
@@ -129,7 +131,6 @@ def compare(searches: dict[str, Search], vectors: Vectors, queries: Vectors, rou
 
 def main() -> None:
     flags = argparse.ArgumentParser(description=__doc__)
-    flags.add_argument("--postgres", type=Path, required=True, help="the folder with its programs")
     flags.add_argument("--embeddings", type=Path, required=True, help="the file that caches them")
     flags.add_argument("--vectors", type=int, default=100_000)
     flags.add_argument("--rounds", type=int, default=3)
@@ -138,7 +139,7 @@ def main() -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
         cluster(Path(folder, "node"), ports, 1) as region,
-        postgres(options.postgres, next(ports)) as sql,
+        postgres(next(ports)) as sql,
     ):
         began, searches = time.monotonic(), {"Stator": load_stator(region, vectors)}
         print(f"Stator was loaded in {time.monotonic() - began:.0f} s")

@@ -11,7 +11,7 @@ use crate::process::{
     target_directory, workspace_root,
 };
 use crate::setup::{Needed, packages};
-use crate::{conda, dependency_cache, python};
+use crate::{dependency_cache, python};
 
 const PAGE: &str = "docs/internals/benchmarks.md";
 
@@ -177,14 +177,13 @@ fn etcd() -> Result<PathBuf> {
 }
 
 fn vectors(options: &Options) -> Result<()> {
+    ensure!(on_path("micromamba"), "this subject needs micromamba, to install pgvector");
     let bin = python::environment("tests/tools/vector-bench-requirements.txt")?;
     run_command(
         Command::new(bin.join("python"))
             .arg("-u")
             .arg(workspace_root().join("tests/tools/vector_bench.py"))
             .args(["--rounds", &options.rounds])
-            .arg("--postgres")
-            .arg(conda::install("pgvector=0.8.1 postgresql=18")?)
             .arg("--embeddings")
             .arg(cache_directory()?.join("embeddings.npy"))
             .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node")),

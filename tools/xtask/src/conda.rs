@@ -7,14 +7,14 @@ use anyhow::{Result, ensure};
 
 use crate::process::{cached, cargo, on_path, run};
 
-/// Installs packages of conda-forge, such as `name=1.2` or `one=1 other=2`, and returns the folder with their programs.
+/// Installs a package of conda-forge, such as `name=1.2`, and returns the folder with its programs.
 pub(crate) fn install(package: &str) -> Result<PathBuf> {
-    let prefix = cached(&format!("conda-{}", package.replace(['=', ' '], "-")), |prefix| {
+    let prefix = cached(&format!("conda-{}", package.replace('=', "-")), |prefix| {
         run(Command::new("micromamba")
             .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
             .arg("--prefix")
             .arg(prefix)
-            .args(package.split(' ')))
+            .arg(package))
     })?;
     Ok(prefix.join("bin"))
 }
