@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::process::{cache_directory, output_of};
 
-/// What the volumes, images and clusters of phases take when they run side by side.
+/// The free disk space that a run needs after its build. The default run uses 12 GiB at its peak.
 const NEEDED_GIB: u64 = 15;
 
 /// Checks the disk of the cache folder, which has the kind clusters.
@@ -16,6 +16,8 @@ pub(super) fn check() -> Result<()> {
 }
 
 fn check_folder(folder: &Path, needed_gib: u64) -> Result<()> {
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("cannot create {}", folder.display()))?;
     let table = output_of(Command::new("df").arg("-Pk").arg(folder))?;
     let free_gib = available_kib(&table).with_context(|| format!("df printed {table:?}"))? >> 20;
     ensure!(
@@ -27,7 +29,7 @@ fn check_folder(folder: &Path, needed_gib: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number before the percentage, because the name of a device may have spaces.
+/// Returns the column `Available` of `df`. It precedes the percentage; counting columns fails if a device name has spaces.
 fn available_kib(table: &str) -> Option<u64> {
     table
         .lines()
@@ -46,7 +48,8 @@ mod tests {
     #[test]
     fn too_little_disk_space_is_refused_with_a_remedy() {
         assert_eq!(available_kib("heading\nmy disk 900 200 700 23% /a b\n"), Some(700));
-        check_folder(Path::new("."), 0).unwrap();
+        let home = tempfile::tempdir().unwrap();
+        check_folder(&home.path().join("new/cache"), 0).unwrap();
         let refusal = check_folder(Path::new("."), u64::MAX).unwrap_err();
         assert!(refusal.to_string().contains("incremental"), "{refusal}");
     }
