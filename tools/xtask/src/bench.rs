@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::process::{
-    cache_directory, cached, cargo, fingerprint, on_path, program_path, run as run_command,
-    target_directory, workspace_root,
+    cache_directory, cached, cargo, fingerprint, on_path, program_path, require,
+    run as run_command, target_directory, workspace_root,
 };
 use crate::setup::{Needed, packages};
 use crate::{dependency_cache, python};
@@ -177,7 +177,7 @@ fn etcd() -> Result<PathBuf> {
 }
 
 fn vectors(options: &Options) -> Result<()> {
-    ensure!(on_path("micromamba"), "this subject needs micromamba, to install pgvector");
+    require(&["micromamba"])?;
     let bin = python::environment("tests/tools/vector-bench-requirements.txt")?;
     run_command(
         Command::new(bin.join("python"))

@@ -51,7 +51,7 @@ pub(crate) fn pytest(bin: &Path, folder: &str) -> Command {
     command
         .current_dir(workspace_root().join("tests").join(folder))
         .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
-        // So many failures have one cause, and each of them may wait for a timeout.
+        // Twenty failures usually have one cause, and each further test may wait for a timeout.
         .arg("--maxfail=20")
         // The volumes of all tests together take over 10 GB.
         .args(["-o", "tmp_path_retention_policy=failed"])

@@ -10,7 +10,7 @@ use stator_model::json::parse_item;
 
 use super::pace::{Pacer, READ_UNIT_BYTES};
 
-/// Assumed until a page shows better. Too much costs only one short page.
+/// The item size assumed for the first page. An overestimate only makes that page short.
 const ITEM_BYTES_FIRST: u64 = 16 * 1024;
 
 /// The part of a table that a [`Scan`] reads, and how it reads it.

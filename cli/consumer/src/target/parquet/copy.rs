@@ -134,8 +134,8 @@ impl Parquet {
         Ok(after)
     }
 
-    /// Whether the table of this name has a newer stream, or is another table. Its items then do not fit the records of this stream.
-    /// Such a copy stays incomplete, so the view never shows it. The next stream gets its own.
+    /// Whether the table was replaced, or has a newer stream. Its items then do not match the records that this worker reads.
+    /// Such a copy stays incomplete, so the view never shows it. The next stream gets its own copy.
     async fn is_superseded(&self) -> Result<bool> {
         let request = json!({"TableName": self.source.table});
         let described: Value = self.state.client().read("DescribeTable", &request).await?;
