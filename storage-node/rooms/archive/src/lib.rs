@@ -1,17 +1,27 @@
 //! The archive: a change-log reader that uploads table changes to the object store, for backups and
 //! recovery (ADR 0025).
 //!
-//! A table is archived while its row in the catalog says so (`TableRow::set_archive`). Its partitions are told like those of any new
-//! reader. From then on every change appends a `ChangeRecord` to the change log of its partition. One task for each group, the
-//! [`recorder`], works while this node leads the group. It goes in rounds ([`round`]):
+//! # The walk of one change to the backup store
 //!
-//! 1. It begins to close a timestamp ([`stator_group::close`]). Every change at or below it is in the change logs, or never comes.
-//! 2. It gets a [`permit`], writes the records of each partition into files and puts them into the store.
+//! A table is archived while it has point-in-time recovery, or while a backup of it begins
+//! (`TableRow::set_archive`). The archive is then a reader of its partitions: the command that
+//! changes an item also appends a `ChangeRecord` to the partition's change log
+//! (`storage-node/table/src/changes.rs`). The leader of each group runs one task (`recorder.rs`),
+//! which starts a round every few seconds (`round.rs`):
+//!
+//! 1. It begins to close a timestamp (`storage-node/group/src/close.rs`). It waits for the writes
+//!    that are being evaluated, and stays below the oldest lock of a transaction. Every change at
+//!    or below that timestamp is in the change logs, or never comes.
+//! 2. It gets a permit, which shows that the cluster is the only writer of its folder
+//!    (`permit.rs`). It uploads the records of each partition as files.
 //! 3. It removes them from the change logs, by commands of the group. The last one closes the timestamp, and says that all changes up to
 //!    there are in the store.
 //! 4. It records the same in the group's file in the store, for recovery without the cluster. A
 //!    deposed leader may overwrite a newer file with an older one. The older file is still true,
 //!    because stored changes stay in the store.
+//!
+//! No later leader writes at or below a closed timestamp. So once every group has closed a moment,
+//! a restore to it needs only a copy of the items and the changes up to there.
 //!
 //! Since format level 3 a group without changes takes only the first step, unless another group has written or somebody asks. So an
 //! idle cluster sends no requests to the store.

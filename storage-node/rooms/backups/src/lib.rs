@@ -2,8 +2,19 @@
 //!
 //! The catalog holds the desired state: backups, archives and jobs. The leader of the meta group does the work.
 //!
-//! `storage-node/database` hands CreateBackup to [`backup::plan`], which plans the backup's row. [`due`] finds that row,
-//! [`driver`] starts a task, and [`backup`] writes the files. The leaders of the partitions copy the items ([`stator_archive`]).
+//! # The walk of one CreateBackup
+//!
+//! 1. `storage-node/api/src/backups.rs` sends the request to the leader of the meta group. There
+//!    `storage-node/database` hands it to `backup/plan.rs`, which plans a catalog row in the state
+//!    `Creating`. The client gets its answer.
+//! 2. `due.rs` derives work from that row, and `driver.rs` starts a task for it. A new leader does
+//!    the same.
+//! 3. The task is `backup.rs`. It asks the leader of each partition to upload its items
+//!    (`storage-node/rooms/archive/src/partition_copy.rs`).
+//! 4. `backup/assemble.rs` lists the files for `backup.json`. Once the task has read that file
+//!    back, the backup is `AVAILABLE`.
+//!
+//! # Modules
 //!
 //! | file | job |
 //! |---|---|

@@ -11,7 +11,7 @@
 //!   every other.
 //! - A *position* is an item's key without the table's prefix. It is equal in all Regions, however their partitions are split.
 //!
-//! # How a write reaches another Region
+//! # How a link starts
 //!
 //! 1. The link asks the source for its state, and decides whether the two replicas may exchange items: it *admits* the source. The
 //!    source's own link does so in the other direction.
@@ -24,6 +24,17 @@
 //! Region.
 //!
 //! [`stator_catalog::life`] has the states of a replica, and what each allows.
+//!
+//! # The walk of one write to another Region
+//!
+//! 1. The write's stream record gets a trailer with its version. A deletion also leaves a tombstone
+//!    (`storage-node/group/src/versions.rs`).
+//! 2. In the other Region, the link has a long poll open (`link.rs`). Any node of the source
+//!    answers it, with records from the leaders of the partitions (`log.rs`).
+//! 3. The link sorts the items by the local partitions. Their leaders log each item whose version
+//!    is greater, like a local write (`apply.rs`).
+//! 4. Every ten seconds the link saves its cursors in the table's row. After a crash it fetches
+//!    from there again, and equal versions change nothing.
 //!
 //! # Modules
 //!

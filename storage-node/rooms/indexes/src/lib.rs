@@ -1,10 +1,25 @@
 //! Carrying changes to global secondary indexes.
 //!
-//! 1. A change of an item appends a record for each index whose entry changes to the *outbox* of the item's partition.
-//! 2. [`outbox`]: the leader of the partition's group sends the records to the partitions of the index, and removes them.
-//! 3. [`delivery`]: the leader of an index partition writes the entries, each change once.
+//! # The walk of one index entry
 //!
-//! [`backfill`] puts the items that are older than a new index into the same outboxes. `lifecycle.rs` drives it.
+//! 1. The command that changes an item also appends records to the *outbox* of the item's
+//!    partition, one for each index whose entry changes (`storage-node/table/src/changes.rs`). The
+//!    answer counts the index's write units, but does not wait for the index.
+//! 2. Applying the command tells the group's leader which outboxes grew (`outbox.rs`). The leader
+//!    reads the records in order, and sends one batch to each affected partition of the index.
+//! 3. The leader of an index partition keeps a high-water mark for each source. It skips the
+//!    records that the mark covers, and writes entries and mark in one command (`delivery.rs`).
+//! 4. When all index partitions have their batches, the source's leader removes the records by a
+//!    command of its own group.
+//!
+//! After a crash the leader sends records again, and the mark deduplicates them. When too many
+//! records wait, the leader refuses the table's writes with the throttling error of the index
+//! (`storage-node/group/src/backlog.rs`).
+//!
+//! An index that is added later first becomes a reader of every partition
+//! (`storage-node/rooms/tables/src/readers.rs`). Then `backfill.rs` appends the existing items to
+//! the same outboxes. `lifecycle.rs` drives that.
+//!
 //! [`lag`] makes a read wait for changes that are still on their way.
 
 mod backfill;

@@ -5,6 +5,22 @@
 //! - [`known`] is what the decision asks the leader.
 //! - [`read`] reads items by key, [`page`] the pages of Query and Scan.
 //! - [`collections`] limits and reports the sizes of item collections.
+//!
+//! # The walk of one GetItem
+//!
+//! 1. The node that the client asked answers an eventually consistent read, if it has a replica of
+//!    the item's partition (`read.rs`).
+//! 2. For a strongly consistent read, that replica first confirms the group's leader. It asks its
+//!    peers for their votes, and the reads of all groups share that request
+//!    (`storage-node/replication/src/group/confirm.rs`, ADR 0044).
+//! 3. With `--read-leases`, a leader skips that request while it holds a lease: a majority answered
+//!    it within the last half second, and does not yet vote for another node
+//!    (`storage-node/replication/src/read_lease.rs`, ADR 0027).
+//! 4. The replica waits until it has applied the leader's read index, and reads its own engine.
+//! 5. A node that lags, or has no replica, forwards the read to the leader, as it does a write
+//!    (`storage-node/core/src/routing`).
+//!
+//! `ARCHITECTURE.md` has the walk of one PutItem.
 
 pub mod collections;
 pub mod decide;

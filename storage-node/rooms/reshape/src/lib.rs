@@ -3,17 +3,29 @@
 //! All three are one operation, a *reshape*: one or two *sources* end, and *successors* with new ids take their keys. Successors in
 //! the same group and epoch find the items where they lie. Otherwise there is one, and the items migrate to its own prefix.
 //!
-//! The leader of the meta group decides ([`survey`]) and goes through the steps in the table's row ([`drive`]):
+//! # The walk of one move
 //!
-//! 1. *Preparing.* The leader of the sources migrates the items, and sends again what clients write meanwhile ([`source`]).
-//! 2. *Handing over.* That leader stops new writes, and waits until no transaction has a lock and no change waits for an index.
-//!    It sends the rest, and logs that the sources have ended. **That entry decides.** Writes wait meanwhile.
-//! 3. The leader of a migration target logs that it serves ([`target`]). Successors in place do so from the deciding entry on.
-//! 4. The catalog names the successors. Routers that the sources have refused find them there.
+//! The leader of the meta group asks all groups for the size and traffic of their partitions
+//! (`survey.rs`). `balance.rs` chooses the reshapes, and the catalog records each with the ids of
+//! its successors. Then that leader goes through the steps in the table's row (`drive.rs`):
 //!
-//! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources says whether they have ended.
-//! `ended_partitions.rs` tends what is left of the sources, and `storage-node/rooms/tables/src/leftovers.rs`
-//! removes items that were migrated.
+//! 1. *Preparing.* The leader of the sources sends the items to the new group, which logs them
+//!    under the successor's prefix (`source.rs`). It sends again the keys that clients write
+//!    meanwhile (`storage-node/group/src/migration.rs`).
+//! 2. *Handing over.* The catalog permits the hand-over. The leader of the sources stops new
+//!    writes, and waits until no transaction has a lock and no change waits for an index. It sends
+//!    the rest, and logs that the sources have ended. **That entry decides.** Writes wait
+//!    meanwhile.
+//! 3. The leader of the new group logs that it serves (`target.rs`).
+//! 4. The catalog names the successors. A router that a source refuses reads the catalog again.
+//! 5. The old group keeps the last changes for streams and the archive (`ended_partitions.rs`).
+//!    Each node removes the migrated items by itself
+//!    (`storage-node/rooms/tables/src/leftovers.rs`).
+//!
+//! Successors in place, such as those of a split, migrate nothing: the entry of step 2 opens them.
+//!
+//! If step 2 takes too long, the catalog *withdraws* the permission, and the leader of the sources
+//! says whether they have ended.
 //!
 //! Invariant: at most one partition takes writes of a key, and it has every earlier one.
 
