@@ -56,7 +56,7 @@ pub struct UpstreamTlsArgs {
     #[arg(
         long,
         env = "STATOR_UPSTREAM_CA_FILE",
-        default_value = "/etc/ssl/certs/ca-certificates.crt"
+        default_value = stator_kit::tls::SYSTEM_CA_FILE
     )]
     upstream_ca_file: PathBuf,
 }

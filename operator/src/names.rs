@@ -49,7 +49,7 @@ pub const WORKER_CONTAINER: &str = "worker";
 /// The table with the checkpoints and the status of all workers.
 pub const STATE_TABLE: &str = "stator-consumers";
 /// The public CAs, in the operator's image.
-pub const PUBLIC_ROOTS_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
+pub const PUBLIC_ROOTS_FILE: &str = stator_kit::tls::SYSTEM_CA_FILE;
 
 /// DynamoDB API of a storage node.
 pub const API_PORT: u16 = 8000;

@@ -40,8 +40,6 @@ pub use self::upkeep::UpkeepArgs;
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
 
-const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
-
 /// A node of a replicated DynamoDB-compatible database.
 #[derive(Debug, Parser)]
 #[command(name = "storage-node", version)]

@@ -23,7 +23,7 @@ pub struct SidecarArgs {
     #[arg(
         long,
         env = "STATOR_CLUSTER_CA_FILE",
-        default_value = "/etc/ssl/certs/ca-certificates.crt"
+        default_value = stator_kit::tls::SYSTEM_CA_FILE
     )]
     cluster_ca_file: PathBuf,
     /// Region that callers sign for. The default is the Region that the cluster reports.

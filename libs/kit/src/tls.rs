@@ -9,6 +9,7 @@ mod files;
 pub mod issue;
 pub mod paired;
 mod reload;
+mod system;
 mod validity;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use crate::text::TextError;
 pub use facts::CertificateFacts;
 pub use files::{PemPair, TlsFiles};
 pub use reload::{ReloadingClientConfig, ReloadingServerConfig};
+pub use system::{SYSTEM_CA_FILE, SYSTEM_CA_FILES};
 pub use validity::register_validity;
 
 /// How often a process checks the files for changes. A kubelet takes about a minute to write a change.

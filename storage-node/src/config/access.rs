@@ -33,7 +33,7 @@ pub struct AccessArgs {
     #[arg(long, env = "STATOR_OIDC_ISSUERS", value_delimiter = ',', value_parser = parse_issuer)]
     pub oidc_issuers: Vec<String>,
     /// CA certificates for `--oidc-issuers`, in PEM.
-    #[arg(long, env = "STATOR_OIDC_CA_FILE", default_value = super::SYSTEM_CA_FILE)]
+    #[arg(long, env = "STATOR_OIDC_CA_FILE", default_value = stator_kit::tls::SYSTEM_CA_FILE)]
     pub oidc_ca_file: PathBuf,
     /// Flags for the audit log.
     #[command(flatten)]

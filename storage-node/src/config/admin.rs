@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use stator_kit::sigv4::AccessKeyArgs;
-
-use super::SYSTEM_CA_FILE;
+use stator_kit::tls::SYSTEM_CA_FILE;
 
 /// Where a command finds a running node.
 #[derive(Debug, Args)]

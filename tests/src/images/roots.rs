@@ -4,20 +4,24 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use stator_kit::tls::SYSTEM_CA_FILES;
 
 /// Where the programs look for roots by default.
-pub(super) const PATH: &str = "/etc/ssl/certs/ca-certificates.crt";
+pub(super) const PATH: &str = stator_kit::tls::SYSTEM_CA_FILE;
 
 /// Mozilla's roots on Debian, Ubuntu and Alpine. Unlike the system's bundle, the folder has no private CAs of this machine.
 const MOZILLA: &str = "/usr/share/ca-certificates/mozilla";
-/// The bundles of other systems.
-const BUNDLES: [&str; 3] = [PATH, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 
 /// The roots in PEM.
 pub(super) fn bundle() -> Result<Vec<u8>> {
     let mut files: Vec<PathBuf> = match fs::read_dir(MOZILLA) {
         Ok(entries) => entries.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?,
-        Err(_) => BUNDLES.iter().map(PathBuf::from).filter(|file| file.is_file()).take(1).collect(),
+        Err(_) => SYSTEM_CA_FILES
+            .iter()
+            .map(PathBuf::from)
+            .filter(|file| file.is_file())
+            .take(1)
+            .collect(),
     };
     files.sort();
     let mut bundle = String::new();

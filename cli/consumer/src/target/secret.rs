@@ -8,18 +8,13 @@ use anyhow::{Context as _, Result, anyhow};
 use parking_lot::Mutex;
 use stator_kit::task::{TaskOwner, blocking};
 use stator_kit::text;
-use stator_kit::tls::{MutualTls, RELOAD_INTERVAL, ReloadingClientConfig, TlsFiles};
+use stator_kit::tls::{
+    MutualTls, RELOAD_INTERVAL, ReloadingClientConfig, SYSTEM_CA_FILE, TlsFiles,
+};
 use tracing::{info, warn};
 
 /// The limit of a Secret.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// Where systems keep the public CAs. The first is that of our images.
-const SYSTEM_CAS: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// The trimmed texts of a folder's files, by name.
 pub(super) type Secret = BTreeMap<String, String>;
@@ -89,10 +84,10 @@ pub(super) fn tls(
     tasks: &TaskOwner,
 ) -> Result<ReloadingClientConfig> {
     let Some(folder) = folder else {
-        let bundle = SYSTEM_CAS.into_iter().map(PathBuf::from).find(|file| file.is_file());
-        let authorities = bundle.context("this system has no CA certificates: set TlsDir")?;
+        let authorities = SYSTEM_CA_FILE.into();
         let files = TlsFiles { authorities, ..TlsFiles::in_directory(Path::new("")) };
-        return Ok(ReloadingClientConfig::load(files, MutualTls::Off, alpn)?);
+        return ReloadingClientConfig::load(files, MutualTls::Off, alpn)
+            .context("this system has no CA certificates: set TlsDir");
     };
     let files = TlsFiles::in_directory(folder);
     let has_own = files.certificate.exists() || files.key.exists();

@@ -35,7 +35,7 @@ pub struct Connection {
         long,
         global = true,
         env = "AWS_CA_BUNDLE",
-        default_value = "/etc/ssl/certs/ca-certificates.crt"
+        default_value = stator_kit::tls::SYSTEM_CA_FILE
     )]
     pub ca_file: PathBuf,
     /// The access key that signs the requests.

@@ -144,7 +144,7 @@ pub struct SourceOptions {
     #[arg(long, conflicts_with = "source_profile")]
     pub source_web_identity: bool,
     /// CA certificates (PEM) to verify the source against.
-    #[arg(long, value_name = "FILE", default_value = "/etc/ssl/certs/ca-certificates.crt")]
+    #[arg(long, value_name = "FILE", default_value = stator_kit::tls::SYSTEM_CA_FILE)]
     pub source_ca_file: PathBuf,
 }
 

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::{MutualTls, TlsError, provider};
+use super::{MutualTls, TlsError, provider, system};
 use crate::sigv4::Secret;
 use crate::text;
 
@@ -92,7 +92,7 @@ impl TlsFiles {
 
     /// Reads what a client needs: authorities, and certificate and key when it shows its own.
     pub(super) fn read_for_client(&self, mutual: MutualTls) -> Result<Contents, TlsError> {
-        let authorities = read(&self.authorities)?;
+        let authorities = read(system::resolve(&self.authorities, Path::is_file))?;
         Ok(match mutual {
             MutualTls::Required => Contents {
                 authorities,
