@@ -1,4 +1,4 @@
-//! The engine of a volume: fjall below format level 4, the engine without a journal from then on, and the conversion (ADR 0034).
+//! The engine of a volume: fjall below format level 4, the engine without a journal from then on, and the conversion (ADR 0062).
 //!
 //! Both keep their rows in tables of `lsm-tree`. So the conversion flushes fjall and links its tables into new trees. Renaming their
 //! folder is the one step that decides: before it a start finds fjall, and afterwards the trees.

@@ -1,4 +1,4 @@
-//! The engine on disk from format level 4 on: memtables of our own over four trees of `lsm-tree`, and no journal (ADR 0034).
+//! The engine on disk from format level 4 on: memtables of our own over four trees of `lsm-tree`, and no journal (ADR 0062).
 //!
 //! A write changes only the memtable. The Raft log is its journal. A flush writes the rows of all keyspaces to tables, and then
 //! records the new version of every tree in one file, the [`cut`]. A start goes back to that cut.

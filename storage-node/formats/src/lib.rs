@@ -64,7 +64,7 @@ impl FormatLevel {
 
     /// Writes that wait together share a message and a log entry (ADR 0056).
     pub const SHARED_ENTRIES: Self = Self(4);
-    /// The engine has no journal but the Raft log (ADR 0034).
+    /// The engine has no journal but the Raft log (ADR 0062).
     pub const ONE_JOURNAL: Self = Self(4);
     /// Data keys and images are bound to their tables, and data keys can be rotated (ADR 0042).
     pub const BOUND_KEYS: Self = Self(4);

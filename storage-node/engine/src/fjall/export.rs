@@ -1,4 +1,4 @@
-//! Hands the trees of a fjall store to the engine without a journal, and removes the store afterwards (ADR 0034).
+//! Hands the trees of a fjall store to the engine without a journal, and removes the store afterwards (ADR 0062).
 
 use std::path::Path;
 use std::{fs, io};

@@ -1,4 +1,4 @@
-//! The file `trees/cut-N`: the version of each tree at the last moment at which all four were durable and agreed (ADR 0034).
+//! The file `trees/cut-N`: the version of each tree at the last moment at which all four were durable and agreed (ADR 0062).
 //!
 //! A flush registers its tables tree by tree, so a crash can leave trees at different batches. Only this file counts. The versions
 //! that it names stay on the disk until the next cut has replaced it.
