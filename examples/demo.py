@@ -5,6 +5,7 @@ It reads the key attributes from the table, so it also works with an edited mani
 """
 
 import argparse
+import contextlib
 import sys
 import uuid
 from typing import Any
@@ -21,13 +22,29 @@ def main() -> None:
     parser = argparse.ArgumentParser(description="Writes and reads orders through the cache, and times a read.")
     parser.add_argument("table")
     parser.add_argument("--store", metavar="URL", help="the endpoint behind the cache, to compare with")
+    parser.add_argument("--create", action="store_true", help="create the table as orders.yaml declares it")
     arguments = parser.parse_args()
     client = boto3.client("dynamodb")
     try:
+        if arguments.create:
+            create_orders(client, arguments.table)
         key = place_orders(client, arguments.table)
         timing.compare(client, arguments.table, key, arguments.store)
     except (BotoCoreError, ClientError, OSError, timing.WrongAnswer) as error:
         sys.exit(f"error: {error}")
+
+
+def create_orders(client: BaseClient, table: str) -> None:
+    """Creates the table, unless an earlier run has."""
+    keys = {"customerId": "HASH", "orderId": "RANGE"}
+    with contextlib.suppress(client.exceptions.ResourceInUseException):
+        client.create_table(
+            TableName=table,
+            AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in keys],
+            KeySchema=[{"AttributeName": name, "KeyType": kind} for name, kind in keys.items()],
+            BillingMode="PAY_PER_REQUEST",
+        )
+    client.get_waiter("table_exists").wait(TableName=table, WaiterConfig={"Delay": 1})
 
 
 def place_orders(client: BaseClient, table: str) -> Item:

@@ -10,7 +10,7 @@ them. Here a new order costs one write unit, and a Query reads the newest ones p
 """
 
 import uuid
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 
 from botocore.client import BaseClient
 from common import Item, connect, create_table, put_items
@@ -20,7 +20,7 @@ TABLE = "example-customers"
 
 def order_item(customer: str, order_id: str, placed: datetime, total_cents: int) -> Item:
     # Times in UTC and of one length sort correctly as text. The id keeps two orders of the same second apart.
-    entry = f"order#{placed.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}#{order_id}"
+    entry = f"order#{placed.astimezone(timezone.utc):%Y-%m-%dT%H:%M:%SZ}#{order_id}"
     return {"customer": {"S": customer}, "entry": {"S": entry}, "totalCents": {"N": str(total_cents)}}
 
 
@@ -69,7 +69,7 @@ def main() -> None:
     create_table(client, TABLE, "customer", "entry")
     customer = f"customer-{uuid.uuid4()}"
     profile = {"customer": {"S": customer}, "entry": {"S": "profile"}, "name": {"S": "Ann"}}
-    first_day = datetime(2025, 1, 1, 9, tzinfo=UTC)
+    first_day = datetime(2025, 1, 1, 9, tzinfo=timezone.utc)
     orders = [order_item(customer, f"{day:03}", first_day + timedelta(days=day), 500 + day) for day in range(60)]
     put_items(client, TABLE, [profile, *orders])
 

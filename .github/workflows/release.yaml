@@ -27,7 +27,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - run: cargo xtask package --only archive,deb,images,sbom
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v7
         with: {name: "packages-${{ matrix.runner }}", path: target/packages}
 
   macos:
@@ -42,7 +42,7 @@ jobs:
       - uses: dtolnay/rust-toolchain@v1
         with: {toolchain: "1.95"}
       - run: cargo xtask package --only archive,sbom
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v7
         with: {name: "packages-${{ matrix.runner }}", path: target/packages}
 
   publish:
@@ -59,11 +59,11 @@ jobs:
         with: {persist-credentials: false}
       - uses: dtolnay/rust-toolchain@v1
         with: {toolchain: "1.95"}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: {init-shell: none}
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
         with: {version: v3.19.0}
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@v8
         with: {pattern: packages-*, merge-multiple: true, path: target/packages}
       - run: >-
           cargo xtask publish --from target/packages --registry ghcr.io

@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Callable, Iterator
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -109,7 +109,7 @@ def test_policies_and_actions_are_described_as_they_were_put(scaling: BaseClient
         "ScheduledActionName": "morning",
         "Schedule": "cron(0 8 ? * MON-FRI *)",
         "Timezone": "Europe/Berlin",
-        "StartTime": datetime(2100, 1, 1, tzinfo=UTC),
+        "StartTime": datetime(2100, 1, 1, tzinfo=timezone.utc),
         "ScalableTargetAction": {"MinCapacity": 8},
     }
 

@@ -4,7 +4,10 @@ import json
 import os
 import subprocess
 import sys
+import pytest
 import uuid
+
+pytestmark = pytest.mark.extended
 
 
 def command_line(endpoint):

@@ -332,7 +332,7 @@ def test_an_unknown_export_is_not_described(client, source, refused):
     assert refused(client.describe_export, ExportArn=unknown).code == "ExportNotFoundException"
 
 
-@pytest.mark.skipif("STATOR_TEST_INCREMENTAL" not in os.environ, reason="takes 16 minutes")
+@pytest.mark.long
 def test_an_incremental_export_has_what_changed(client, object_store, tables):
     item = lambda pk, v: {"pk": {"S": pk}, "v": {"N": str(v)}}
     name = tables.make([item("same", 0), item("changed", 0), item("removed", 0)])

@@ -5,6 +5,8 @@ from conftest import create_table
 from jobs import until
 from test_partitions import SMALL, World
 
+pytestmark = pytest.mark.extended
+
 LIMIT = "--item-collection-bytes=100000"
 EXCEEDED = "ItemCollectionSizeLimitExceededException"
 SIZE = {"ReturnItemCollectionMetrics": "SIZE"}

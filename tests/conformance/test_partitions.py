@@ -38,6 +38,8 @@ from jobs import (
 )
 from test_streams import read_shard, shards_of
 
+pytestmark = pytest.mark.extended
+
 LIMIT = 65536
 SMALL = (f"--partition-size-bytes={LIMIT}", "--partition-window-seconds=1")
 STREAM = {"StreamSpecification": {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}}
@@ -477,7 +479,7 @@ def test_backups_recovery_and_exports_reach_across_the_changes(world, tables, ob
     until("the restored table split", lambda: len(world.partitions(target)) > 4)
 
 
-@pytest.mark.skipif("STATOR_TEST_INCREMENTAL" not in os.environ, reason="takes 16 minutes")
+@pytest.mark.long
 def test_an_incremental_export_reaches_across_the_changes(world, tables, object_store):
     old = {sk: item("one", sk, v=0) for sk in range(0, 80, 5)}
     client, table = world.client, tables.make(old.values(), sort_key="N")

@@ -14,7 +14,10 @@ import pytest
 from botocore.client import BaseClient
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of, free_ports
 
-pytestmark = pytest.mark.skipif("STATOR_TERRAFORM" not in os.environ, reason="part of the long run")
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif("STATOR_TERRAFORM" not in os.environ, reason="needs Terraform"),
+]
 REGIONS = (REGION, "eu-west-1", "ap-south-1")
 
 

@@ -18,6 +18,8 @@ from amazondax import AmazonDaxClient
 from certificate import certificate
 from conftest import conformance, make_table, without_metadata
 
+pytestmark = pytest.mark.extended
+
 # Another one than everywhere else here.
 REGION = "eu-central-1"
 # moto tells of some operations without being asked.

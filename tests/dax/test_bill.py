@@ -3,7 +3,10 @@
 import os
 import urllib.request
 
+import pytest
 from conftest import conformance
+
+pytestmark = pytest.mark.extended
 
 
 def test_reads_cost_the_store_once_and_writes_always(tmp_path):

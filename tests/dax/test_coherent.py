@@ -7,6 +7,8 @@ import urllib.request
 import pytest
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 # The promise, and what a busy machine may add to it.
 PROMISED, PATIENCE = 1, 10
 

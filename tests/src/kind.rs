@@ -245,9 +245,7 @@ impl Cluster {
             None => Command::new(program),
         };
         self.set_environment(&mut command)?;
-        if self.state.layout() == Some(Layout::ThreeZones) {
-            command.env("STATOR_SHARED_DIRECTORY", layout::SHARED);
-        }
+        command.env("STATOR_SHARED_DIRECTORY", layout::SHARED);
         Ok(command)
     }
 

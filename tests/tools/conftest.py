@@ -20,10 +20,6 @@ node = conformance.node
 cache = conformance.cache
 
 
-def pytest_configure(config):
-    config.addinivalue_line("markers", "long: runs in `cargo xtask test --long`, not in the default run")
-
-
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     """Three nodes of `serve`. A test that stops one starts it again."""

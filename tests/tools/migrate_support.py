@@ -3,7 +3,6 @@
 import contextlib
 import dataclasses
 import json
-import os
 import pathlib
 import random
 import signal
@@ -26,7 +25,6 @@ Json = dict[str, Any]
 ITEMS = 60
 # A worker reads hundreds of empty pages from Amazon's stand-in, which shares one Python process with all scenarios.
 WORKER_SECONDS = 240
-IS_LONG = "STATOR_TEST_ALL_MIGRATIONS" in os.environ
 
 
 class Endpoint:

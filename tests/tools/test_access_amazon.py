@@ -8,6 +8,8 @@ from access_support import ACCOUNT, DENIED, REGION, Caller, Json, allow, code, d
 from botocore.exceptions import ClientError
 from cli_support import Stator
 
+pytestmark = pytest.mark.extended
+
 MANAGED = "arn:aws:iam::aws:policy/"
 TABLES = f"arn:aws:dynamodb:{REGION}:{ACCOUNT}:table/"
 CAPACITY = {"BillingMode": "PROVISIONED", "ProvisionedThroughput": {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}}

@@ -39,6 +39,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from test_api_tls import issue
 from test_encryption import started, under, with_vault
 
+pytestmark = pytest.mark.extended
+
 ONLY_MINE = {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": "mine"}}
 MISSING = "ResourceNotFoundException"
 CACHED_READS = ("GetItem", "BatchGetItem", "Query", "Scan")

@@ -15,6 +15,8 @@ from cli_support import Stator
 from conftest import conformance
 from test_access_cache import AUDITED, Site, becomes_hit, item, native, pod, put, refusal
 
+pytestmark = pytest.mark.extended
+
 HEADER = "x-amz-stator-caller"
 ROOT_KEY = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
 CACHE_KEY = {"accessKeyId": "CACHE", "secretAccessKey": "secret of the cache", "principal": "dax", "kind": "cache"}

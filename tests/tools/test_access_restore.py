@@ -11,6 +11,8 @@ from regions import until
 from test_encrypted_backups import back_up, check, decrypt, restored, save_keys
 from test_encryption import Json, started
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("is_encrypted", [True, False])
 def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files(

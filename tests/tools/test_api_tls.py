@@ -22,6 +22,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 
+pytestmark = pytest.mark.extended
+
 Start = Callable[..., tuple[str, str]]
 
 

@@ -16,6 +16,8 @@ from conftest import ROOT, conformance
 from regions import until
 from test_encryption import started
 
+pytestmark = pytest.mark.extended
+
 MARKER = "Marker7f3a"
 STRANGER = "AKIASTRANGER00000000"
 ITEM = {"pk": {"S": MARKER}, MARKER: {"S": MARKER}}

@@ -12,6 +12,8 @@ import regions_support
 from regions import Region, await_active, cut, paired, until
 from regions_support import PORTS, TABLE, await_items, put_all, restart, share_table, small_items, stator, writing
 
+pytestmark = pytest.mark.extended
+
 regions = regions_support.regions
 
 

@@ -13,6 +13,8 @@ from regions import until
 from test_encrypted_backups import back_up, restored
 from test_encryption import started
 
+pytestmark = pytest.mark.extended
+
 SERVICE = "application-autoscaling"
 PROVISIONED = {"BillingMode": "PROVISIONED", "ProvisionedThroughput": {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}}
 BOUNDS = {"MinCapacity": 1, "MaxCapacity": 10}

@@ -2,9 +2,12 @@
 
 import pathlib
 
+import pytest
 from botocore.client import BaseClient
 from cli_support import Stator, dev_node, eventually
 from conftest import conformance
+
+pytestmark = pytest.mark.extended
 
 EVERY_TWO_SECONDS = "--backup-schedule=*/2 * * * * *"
 ITEM = {"pk": {"S": "written after the loss"}}

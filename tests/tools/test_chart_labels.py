@@ -7,6 +7,8 @@ import pytest
 import yaml
 from monitoring import CHART, render
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("build", ["f6d6e16abcde", "a" * 49 + ".b"])
 def test_a_version_with_build_metadata_gives_valid_labels(tmp_path, build):

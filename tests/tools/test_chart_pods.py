@@ -3,8 +3,11 @@
 import shutil
 from pathlib import Path
 
+import pytest
 import yaml
 from monitoring import CHART, helm_template, render
+
+pytestmark = pytest.mark.extended
 
 
 def test_the_operator_gets_the_settings_and_passes_them_on() -> None:

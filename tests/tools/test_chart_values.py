@@ -1,7 +1,10 @@
 """What the chart's values tell the operator."""
 
+import pytest
 import yaml
 from monitoring import helm_template
+
+pytestmark = pytest.mark.extended
 
 
 def objects(values: dict[str, object]) -> dict[str, dict]:

@@ -12,6 +12,8 @@ import pytest
 from cli_support import Stator, rows
 from conftest import ROOT
 
+pytestmark = pytest.mark.extended
+
 Explain = Callable[..., Any]
 ROLE = "arn:aws:iam::000000000000:role/shop"
 TABLE = "arn:aws:dynamodb:us-east-1:000000000000:table/orders"

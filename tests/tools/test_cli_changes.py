@@ -15,6 +15,8 @@ from botocore.client import BaseClient
 from cli_support import Stator, dev_node, eventually, rows
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def api(node: str) -> BaseClient:

@@ -16,6 +16,8 @@ from botocore.credentials import Credentials
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows, running
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 LIST_TABLES = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": "DynamoDB_20120810.ListTables"}
 
 

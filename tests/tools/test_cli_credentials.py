@@ -12,7 +12,7 @@ import time
 import urllib.parse
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import ClassVar
 
@@ -20,6 +20,8 @@ import pytest
 import trustme
 from access_support import ACCOUNT, REGION, Caller, Json, allow, eventually, policy, unique
 from cli_support import Stator, dev_node
+
+pytestmark = pytest.mark.extended
 
 
 @contextlib.contextmanager
@@ -90,7 +92,9 @@ def test_the_endpoint_of_a_container_is_asked_with_its_token(node: str, tmp_path
         def do_GET(self) -> None:
             self.send_response(200 if self.headers["Authorization"] == "ticket" else 401)
             self.end_headers()
-            self.wfile.write(printed(user, Expiration=(datetime.now(UTC) + timedelta(hours=1)).isoformat()).encode())
+            self.wfile.write(
+                printed(user, Expiration=(datetime.now(timezone.utc) + timedelta(hours=1)).isoformat()).encode()
+            )
 
     with serving(Agent) as address:
         token = tmp_path / "token"
@@ -150,7 +154,7 @@ def test_a_migration_outlasts_a_failed_renewal_of_its_sources_key(node: str, tmp
     for number in range(25):
         admin.must("PutItem", TableName=name, Item={"pk": {"S": str(number)}, "text": {"S": "x" * 4000}})
     # The key has expired by the worker's clock, so it runs the program every second.
-    key.write_text(printed(old, Expiration=datetime.now(UTC).isoformat()))
+    key.write_text(printed(old, Expiration=datetime.now(timezone.utc).isoformat()))
     (tmp_path / "login").write_text(f'test -z "$AWS_ENDPOINT_URL" && cat {key}')
     (tmp_path / "config").write_text(f"[profile amazon]\ncredential_process=/bin/sh {tmp_path}/login")
     cli = Stator("migrate", "run", name, AWS_CONFIG_FILE=str(tmp_path / "config"), AWS_ENDPOINT_URL=node)

@@ -15,6 +15,8 @@ import pytest
 from cli_support import DEADLINE_SECONDS, Stator, eventually, rows, running
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 KEY = {"AWS_ACCESS_KEY_ID": "planted-key-id", "AWS_SECRET_ACCESS_KEY": "planted/secret+key"}
 POD, LOST_POD, CACHE_POD, OPERATOR_POD = "main-storage-b-0", "main-storage-a-0", "main-dax-0", "stator-operator-1"
 MESH = {"name": "istio-proxy", "state": {"running": {}}, "restartCount": 0}

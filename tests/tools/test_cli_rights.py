@@ -20,6 +20,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from test_cli_plugin import POD, Kubernetes, made
 from tls_only import TlsNode, own_items
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["tls_only"]
 
 

@@ -9,6 +9,8 @@ import machines
 import pytest
 from cli_support import Stator
 
+pytestmark = pytest.mark.extended
+
 NODES = "a=127.0.0.11 b=::1@zone-b c=c.invalid"
 
 

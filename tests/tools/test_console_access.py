@@ -6,6 +6,8 @@ from console_support import HOSTILE, column, dialog, labelled, press, screenshot
 from playwright.sync_api import Page, Route, expect
 from tls_only import TlsNode, own_items
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["console_fixtures", "tls_only"]
 
 

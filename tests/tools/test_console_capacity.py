@@ -25,6 +25,8 @@ from console_support import (
 from playwright.sync_api import Locator, Page, expect
 from tls_only import TlsNode
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["console_fixtures", "tls_only"]
 
 UNITS = {"ReadCapacityUnits": 5, "WriteCapacityUnits": 5}

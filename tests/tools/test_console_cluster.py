@@ -1,8 +1,11 @@
 """The console on the admin port of three nodes of `serve`, over plain HTTP."""
 
+import pytest
 from conftest import conformance
 from console_support import PLAIN_HOST, column, dialog, key, labelled, press, screenshot, submit, visit
 from playwright.sync_api import expect
+
+pytestmark = pytest.mark.extended
 
 pytest_plugins = ["console_fixtures"]
 

@@ -1,13 +1,16 @@
 """The console's page of triggers and migrations, through `stator console`."""
 
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
+import pytest
 from access_support import Json, allow, strings, unique
 from console_support import HOSTILE, labelled, screenshot, sign_in_as, visit
 from playwright.sync_api import Locator, Page, expect
 from tls_only import TlsNode, own_items
+
+pytestmark = pytest.mark.extended
 
 pytest_plugins = ["console_fixtures", "tls_only"]
 
@@ -19,7 +22,7 @@ class StateTable:
     """Its entries are dated by the page's clock, which stands still."""
 
     def __init__(self, page: Page, node: TlsNode, name: str) -> None:
-        self.name, self.client, self.now = name, node.client("dynamodb"), datetime.now(UTC)
+        self.name, self.client, self.now = name, node.client("dynamodb"), datetime.now(timezone.utc)
         page.clock.set_fixed_time(self.now)
         # The page would correct a clock that has fallen behind the server's.
         page.route("**/settings.json", lambda route: route.fulfill(json=route.fetch().json()))

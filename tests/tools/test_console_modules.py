@@ -3,6 +3,10 @@
 import pathlib
 import subprocess
 
+import pytest
+
+pytestmark = pytest.mark.extended
+
 TESTS = pathlib.Path(__file__).parents[2] / "libs/console/tests"
 
 

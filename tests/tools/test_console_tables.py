@@ -25,6 +25,8 @@ from console_support import (
 )
 from playwright.sync_api import Page, Route, expect
 
+pytestmark = pytest.mark.extended
+
 if TYPE_CHECKING:
     from console_fixtures import Dev
 

@@ -4,10 +4,13 @@ import contextlib
 import re
 from typing import TYPE_CHECKING
 
+import pytest
 from botocore.exceptions import ClientError
 from conftest import conformance
 from console_support import HOSTILE, column, key, press, screenshot, until, visit
 from playwright.sync_api import Page, expect
+
+pytestmark = pytest.mark.extended
 
 if TYPE_CHECKING:
     from console_fixtures import Dev

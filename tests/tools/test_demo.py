@@ -10,7 +10,10 @@ import sys
 import urllib.request
 
 import pytest
+from cli_support import eventually
 from conftest import conformance
+
+pytestmark = pytest.mark.extended
 
 PORTS = 15
 SECONDS = 240
@@ -128,6 +131,18 @@ def test_a_key_of_other_types_is_timed_over_http_only(start, tmp_path):
     manifest.write_text(orders.replace("Type: S", "Type: B", 1).replace("Type: S", "Type: N", 1))
     screen = screen_of(start("--once", "--manifest", manifest))
     assert len(figures(screen, "median")) == 2
+
+
+def test_the_operator_runs_only_once_the_shipped_manifest_is_edited(start, tmp_path):
+    orders = (pathlib.Path(__file__).parents[2] / "examples/orders.yaml").read_text()
+    manifest = tmp_path / "orders.yaml"
+    manifest.write_text(orders)
+    demo = start("--manifest", manifest)
+    screen = read_until(demo, "AWS_SECRET_ACCESS_KEY")
+    assert re.search(r"their logs are in .*\ntable orders is ACTIVE", screen), "update `is_orders` in xtask"
+    client = conformance.make_client(re.search(r"DynamoDB API +(\S+)", screen)[1])
+    manifest.write_text(orders + "  deletionProtectionEnabled: true\n")
+    eventually(lambda: client.describe_table(TableName="orders")["Table"]["DeletionProtectionEnabled"])
 
 
 def test_a_misspelt_table_name_field_is_named_with_its_file(start, tmp_path):

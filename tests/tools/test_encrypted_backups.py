@@ -29,6 +29,8 @@ from test_encryption import (
     with_vault,
 )
 
+pytestmark = pytest.mark.extended
+
 OLD, NEW, WRONG = (os.urandom(32) for _ in range(3))
 TAGS = [{"Key": MARKER, "Value": MARKER}]
 

@@ -19,6 +19,8 @@ from botocore.exceptions import ClientError
 from conftest import ROOT, conformance
 from regions import Region, paired, until
 
+pytestmark = pytest.mark.extended
+
 MARKER = "Qz7marker9Xv"
 CLOSED = "INACCESSIBLE_ENCRYPTION_CREDENTIALS"
 ARN = "arn:aws:kms:us-east-1:000000000000:key/"

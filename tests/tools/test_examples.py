@@ -11,7 +11,7 @@ import sys
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 
 import pytest
 from conftest import ROOT, conformance
@@ -27,6 +27,8 @@ import optimistic_locking  # noqa: E402
 import payments  # noqa: E402
 import sessions  # noqa: E402
 import stream_reader  # noqa: E402
+
+pytestmark = pytest.mark.extended
 
 DEADLINE_SECONDS = 60
 HOUR = 3600
@@ -271,7 +273,7 @@ def leave_writes_unprocessed(client):
 def test_orders_survive_unprocessed_writes_and_short_pages(client):
     common.create_table(client, one_to_many.TABLE, "customer", "entry")
     leave_writes_unprocessed(client)
-    customer, placed = unique(), datetime.now(UTC)
+    customer, placed = unique(), datetime.now(timezone.utc)
     # A page of 1 MB holds about twenty of these.
     note = {"note": {"S": "x" * 50_000}}
     orders = [one_to_many.order_item(customer, f"{number:02}", placed, 1) | note for number in range(40)]

@@ -26,6 +26,8 @@ from regions import paired
 from regions_support import PORTS
 from target_support import started
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["console_fixtures"]
 
 EXAMPLE = ROOT / "examples/session-app/todo"

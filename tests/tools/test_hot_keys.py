@@ -9,6 +9,8 @@ from access_support import Caller, Json, allow, code, eventually, strings
 from cli_support import Stator, dev_node, rows
 from figures_support import admin_of, api_of, ask, indexed_table, key, kill, query, restart, three_nodes
 
+pytestmark = pytest.mark.extended
+
 THROTTLED = "ProvisionedThroughputExceededException"
 
 

@@ -27,6 +27,8 @@ from test_encryption import (
     with_vault,
 )
 
+pytestmark = pytest.mark.extended
+
 
 def stator(region: Region) -> Stator:
     return Stator(f"--endpoint={region.url('admin')}", f"--region={region.name}")

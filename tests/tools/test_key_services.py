@@ -38,7 +38,7 @@ from test_encryption import (
     with_vault,
 )
 
-pytestmark = pytest.mark.skipif("STATOR_TEST_KEY_SERVICES" not in os.environ, reason="part of the long run")
+pytestmark = pytest.mark.long
 
 ACCOUNT = "system:serviceaccount:default:stator"
 POLICY = """path "transit/keys/*" { capabilities = ["read"] }

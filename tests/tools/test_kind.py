@@ -1,4 +1,4 @@
-"""What xtask does around a cluster when something is missing or interrupted. Every program is a stand-in.
+"""What xtask does when something is missing or interrupted. Every program is a stand-in.
 
 `tests/tests/kind` tests the clusters themselves.
 """
@@ -10,6 +10,8 @@ import subprocess
 import pytest
 from stand_ins import StandIns
 
+pytestmark = pytest.mark.extended
+
 SUITE = ["test", "--only", "kubernetes"]
 DEMO = ["demo", "--once", "--profile", "dev", "--kubernetes"]
 
@@ -17,8 +19,9 @@ DEMO = ["demo", "--once", "--profile", "dev", "--kubernetes"]
 @pytest.fixture
 def programs(tmp_path):
     programs = StandIns(tmp_path)
-    for name in ["docker", "helm", "cargo", "clippy-driver", "cargo-nextest", "python", "cc", "cmake", "make"]:
+    for name in ["docker", "helm", "rustc", "cargo", "cargo-nextest", "python", "cc"]:
         programs.add(name)
+    programs.add("df", "echo heading; echo disk 1 1 999999999 1% /")
     for name in ["images", "local-kubernetes"]:
         programs.add(tmp_path / "target/debug" / name)
     # The demo ends at its first `get`, before it connects to anything.
@@ -39,11 +42,11 @@ def xtask(programs, tmp_path):
         "STATOR_CACHE": tmp_path / "cache",
     }
 
-    def call(*words):
+    def call(*words, **variables):
         command = [os.environ["STATOR_XTASK"], *words]
         # Its own process group, for the stand-ins that press Ctrl-C.
         done = subprocess.run(
-            command, env=environment, capture_output=True, text=True, timeout=60, start_new_session=True
+            command, env=environment | variables, capture_output=True, text=True, timeout=60, start_new_session=True
         )
         print(done.stdout, done.stderr)
         return done
@@ -101,3 +104,48 @@ def test_a_missing_tool_is_named_before_the_build(programs, xtask, words, missin
 
 def test_a_cluster_for_a_run_without_the_suite_is_refused(xtask):
     assert "--on applies to the phase kubernetes" in xtask("test", "--only", "rust", "--on", "kind-forwarded").stderr
+
+
+def test_a_tier_ends_by_naming_what_the_machine_cannot_run(programs, xtask):
+    (programs.folder / "docker").unlink()
+    done = xtask("test", "--extended")
+    left_out = done.stdout.partition("\nleft out\n")[2]
+    assert done.returncode == 0
+    assert "==> conformance-cluster passed" in done.stdout
+    for text in ["kind: kind needs a running Docker", "tools: missing: Chromium", "all of `cargo xtask test --long`"]:
+        assert text in left_out
+
+
+def test_in_ci_a_missing_tool_fails_the_run_before_the_build(programs, xtask):
+    done = xtask("test", "--extended", CI="true")
+    assert done.returncode == 1
+    assert "tools: missing: Chromium" in done.stderr
+    assert programs.calls("cargo build") == []
+
+
+def test_a_full_disk_is_named_before_the_build(programs, xtask):
+    programs.add("df", "echo heading; echo disk 1 1 1 99% /")
+    assert "GiB of disk space" in xtask("test").stderr
+    assert programs.calls("cargo") == []
+
+
+def test_the_default_tier_needs_no_other_tool_and_hides_the_callers_aws_settings(programs, xtask):
+    for name in ["docker", "helm", "kubectl", "micromamba", "cargo-nextest"]:
+        (programs.folder / name).unlink()
+    for name in ["cargo", "python"]:
+        programs.add(name, 'test "$AWS_REGION$AWS_CONFIG_FILE" = /dev/null')
+    assert xtask("test", CI="true", AWS_REGION="eu-west-1").returncode == 0
+    assert programs.calls("cargo test")
+
+
+def test_the_long_run_resumes_on_the_same_commit(programs, xtask):
+    programs.add("nice", 'shift 2; exec "$@"')
+
+    def runs_doc(commit, *flags):
+        programs.add("git", f'case "$*" in status*) ;; "rev-parse HEAD") echo {commit};; *) exit 1;; esac')
+        screen = xtask("test", "--long", *flags).stdout
+        # The stand-ins have no cargo-deny, and a phase that has failed runs again.
+        assert "==> deny FAILED" in screen
+        return "==> doc passed" in screen
+
+    assert [runs_doc("a"), runs_doc("a"), runs_doc("a", "--again"), runs_doc("b")] == [True, False, True, True]

@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import os
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -14,9 +15,11 @@ import pytest
 from amazon_stream import BUSY
 from cli_support import dev_node, eventually
 from conftest import conformance
-from migrate_support import IS_LONG, ITEMS, Endpoint, Journal, Migration, World, item, metrics, moto_server, repeating
+from migrate_support import ITEMS, Endpoint, Journal, Migration, World, item, metrics, moto_server, repeating
 
-# The long run kills each migration in all of them, and the default run in one.
+pytestmark = pytest.mark.extended
+
+# The long run kills each migration in all of them, and the extended tier in one.
 PHASES = ("Copying", "ReadyToSwitch", "Comparing")
 SLOWLY = ("--read-units=1", "--segments=2")
 INDEX = {
@@ -40,7 +43,7 @@ def from_amazon(world: World) -> None:
 
 
 def under_writes_and_kills(migration: Migration, phase: str) -> None:
-    kills = PHASES if IS_LONG else (phase,)
+    kills = PHASES if "STATOR_KILL_IN_EVERY_PHASE" in os.environ else (phase,)
     source, target, name = migration.source, migration.target, migration.name
     tags, ttl = [{"Key": "team", "Value": "shop"}], {"Enabled": True, "AttributeName": "until"}
     definitions = [{"AttributeName": key, "AttributeType": "S"} for key in ("id", "group")]
@@ -329,6 +332,8 @@ def outcomes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
         yield {name: pool.submit(SCENARIOS[name], world) for name in selected}
 
 
-@pytest.mark.parametrize("scenario", [name for name in SCENARIOS if IS_LONG or name not in LONG])
+@pytest.mark.parametrize(
+    "scenario", [pytest.param(name, marks=pytest.mark.long) if name in LONG else name for name in SCENARIOS]
+)
 def test_migration(scenario: str, outcomes: Outcomes) -> None:
     outcomes[scenario].result()

@@ -9,11 +9,11 @@ import pytest
 from access_support import REGION, allow
 from cli_support import Stator
 from conftest import ROOT
-from migrate_support import IS_LONG, Endpoint
+from migrate_support import Endpoint
 from tls_only import TlsNode
 
 pytest_plugins = ["tls_only"]
-pytestmark = pytest.mark.skipif(not IS_LONG, reason="part of the long run")
+pytestmark = pytest.mark.long
 
 
 def test_a_role_with_the_listed_permissions_can_migrate(tls_node: TlsNode, node: str, tmp_path: pathlib.Path) -> None:

@@ -14,6 +14,8 @@ from botocore.exceptions import ClientError, EndpointConnectionError
 from cli_support import Stator, dev_node, environment, eventually
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 SERVE = "serve --node-name=a --peers=a=127.0.0.1:0,b=127.0.0.1:0,c=127.0.0.1:0 --insecure --credentials-file=keys"
 KEYS = '{"credentials": [{"accessKeyId": "%s", "secretAccessKey": "%s", "principal": "root"}]}'
 

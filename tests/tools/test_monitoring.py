@@ -9,6 +9,8 @@ import pytest
 from conftest import ROOT, conformance
 from monitoring import ALERTS, DASHBOARDS, Prometheus, metrics_in, render, scrape, until
 
+pytestmark = pytest.mark.extended
+
 # They fire at once here, and not after minutes.
 HURRIED = ["StatorNodeDown", "StatorNodeMissing", "StatorGroupLacksCopy", "StatorGroupWithoutLeader"]
 TABLE = {"ReadCapacityUnits": 500, "WriteCapacityUnits": 300}

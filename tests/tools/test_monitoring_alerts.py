@@ -9,6 +9,8 @@ import yaml
 from conftest import ROOT
 from monitoring import ALERTS
 
+pytestmark = pytest.mark.extended
+
 DAY = 86_400
 NODE = {"instance": "a-0"}
 OPERATOR = 'job="stator-operator"'

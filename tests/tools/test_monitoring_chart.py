@@ -8,6 +8,8 @@ import pytest
 from conftest import ROOT
 from monitoring import ALERTS, CHART, DASHBOARDS, helm_template, render
 
+pytestmark = pytest.mark.extended
+
 ON = {"enabled": True}
 ADDED = {
     "podMonitors": {("PodMonitor", f"stator-{job}") for job in ("storage", "cache", "worker", "operator")},

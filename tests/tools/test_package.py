@@ -14,6 +14,8 @@ import yaml
 from conftest import ROOT
 from test_package_services import one, package, run
 
+pytestmark = pytest.mark.long
+
 PROGRAMS = ["storage-node", "dax-proxy", "stator-operator", "stator"]
 COMPOSE = yaml.safe_load((ROOT / "docker/compose.yaml").read_text())["services"]["stator"]
 
@@ -74,7 +76,6 @@ def test_the_programs_are_stripped_and_kubectl_finds_its_plugin(prefix):
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-@pytest.mark.long
 def test_man_shows_every_command_with_its_flags_and_variables(prefix, program):
     environment = {"PATH": os.environ["PATH"], "MANPATH": str(prefix / "share/man"), "MANWIDTH": "1000", "LC_ALL": "C"}
     found = list(commands(prefix, [program]))
@@ -197,10 +198,11 @@ def refusal(out, *flags, **options):
     return caught.value.stderr
 
 
-def test_a_release_program_of_40_mb_is_refused(small_programs, tmp_path):
+def test_a_release_program_of_40_mb_is_packed(small_programs, tmp_path):
     (tmp_path / "ballast").write_bytes(bytes(40_000_000))
     run("objcopy", "--add-section", f"ballast={tmp_path / 'ballast'}", small_programs / "dax-proxy")
-    assert "dax-proxy has 40.0 MB without its symbols" in refusal(tmp_path / "out", "--programs", small_programs)
+    package(tmp_path / "out", "--programs", small_programs, "--only", "archive")
+    assert len(list((tmp_path / "out").glob("*.tar.gz"))) == 1
 
 
 def test_what_cannot_be_packed_is_named(small_programs, tmp_path):

@@ -23,7 +23,10 @@ from conftest import conformance
 UNITS = ["stator-storage-node.service", "stator-dax-proxy.service"]
 ITEM = {"pk": {"S": "installed"}}
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="an installation creates a user, which needs root")
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif(os.geteuid() != 0, reason="an installation creates a user, which needs root"),
+]
 
 
 def run(*command, **options):

@@ -24,6 +24,8 @@ from cli_support import dev_node, eventually
 from conftest import conformance
 from target_support import Json, Table, secret, started
 
+pytestmark = pytest.mark.extended
+
 DIGITS = "1234567890.1234567890123456789012345678"
 ODD: Json = {
     "total": {"S": "free"},
@@ -86,7 +88,7 @@ def test_a_file_that_duckdb_has_rewritten_loses_no_edit_in_silence(node: str, tm
 def test_files_of_other_writers_are_imported(node: str, tmp_path: Path) -> None:
     table, file = Table(node), tmp_path / "rows.parquet"
     row = {"pk": "a", "price": Decimal(DIGITS), "v": [0.5, 0.1], "to": {"city": "Köln"}, "absent": None}
-    row |= {"at": datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC), "until": datetime.date.max}
+    row |= {"at": datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.timezone.utc), "until": datetime.date.max}
     pyarrow.parquet.write_table(pyarrow.Table.from_pylist([row]), file)
     duckdb.sql(f"COPY (SELECT * REPLACE ('b' AS pk) FROM '{file}') TO '{tmp_path}/duck.parquet'")
     table.stator("import", table.name, file)
@@ -204,7 +206,9 @@ def test_lost_files_are_reported_and_a_replay_repairs_the_view(node: str, tmp_pa
         table.delete("order 1")
         worker.wait_for_error("the store has lost")
         with writing(table, 2):
-            table.stator("trigger", "replay", worker.name, "--from", datetime.datetime.now(datetime.UTC).isoformat())
+            table.stator(
+                "trigger", "replay", worker.name, "--from", datetime.datetime.now(datetime.timezone.utc).isoformat()
+            )
             await_copies(folder, 2)
         await_equal(folder, table, "new_2")
 

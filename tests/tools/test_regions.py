@@ -22,6 +22,8 @@ from regions import HOST, Region, await_active, cut, paired, until
 from regions_support import PORTS, TABLE, await_items, await_problem, stator
 from test_tutorials import program, with_commands
 
+pytestmark = pytest.mark.extended
+
 CUT_SECONDS = int(os.environ.get("STATOR_REGION_CUT_SECONDS", "4"))
 Write = collections.namedtuple("Write", "key value region began ended")
 regions = regions_support.regions

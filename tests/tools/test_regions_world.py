@@ -12,6 +12,8 @@ from regions import HOST, Region, await_active, paired, until
 from regions_support import PORTS, TABLE, await_items, await_problem, put_all, restart, share_table, small_items
 from world import eventually, faked_clock, set_clock
 
+pytestmark = pytest.mark.extended
+
 regions = regions_support.regions
 DAY_SECONDS = 24 * 60 * 60
 

@@ -1,6 +1,7 @@
 """The workflows, and `cargo xtask publish`: crane and helm push to a registry on loopback; gh is a stand-in."""
 
 import hashlib
+import importlib
 import io
 import json
 import os
@@ -9,15 +10,20 @@ import shlex
 import shutil
 import socket
 import subprocess
+import sys
 import tarfile
 import time
-import tomllib
 
 import pytest
 import yaml
 from conftest import ROOT, conformance
 from stand_ins import StandIns
 from test_package_services import one, package, run
+
+pytestmark = pytest.mark.extended
+
+# On Python 3.10, pytest brings the predecessor of tomllib.
+tomllib = importlib.import_module("tomllib" if sys.version_info >= (3, 11) else "tomli")
 
 WORKSPACE = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]
 VERSION = WORKSPACE["version"]
@@ -45,7 +51,7 @@ def test_a_workflow_runs_only_valid_commands_of_xtask_with_the_rust_of_the_works
     text = workflow.read_text()
     assert set(re.findall(r'(?:rust:|toolchain: ")([\d.]+)', text)) == {WORKSPACE["rust-version"]}
     steps = [step for job in yaml.safe_load(text)["jobs"].values() for step in job.get("steps", [])]
-    commands = [shlex.split(step["run"]) for step in steps if "run" in step]
+    commands = [shlex.split(step["run"]) for step in steps if "run" in step and step.get("name") != "Free disk space"]
     assert {tuple(words[:2]) for words in commands} == {("cargo", "xtask")}
     for words in commands:
         # xtask checks the flags and values before `--help`, and runs nothing.

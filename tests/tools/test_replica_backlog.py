@@ -22,6 +22,8 @@ from regions_support import (
     stator,
 )
 
+pytestmark = pytest.mark.extended
+
 pair, regions = regions_support.pair, regions_support.regions
 # Their burst capacity is 1.5 MB.
 FEW_UNITS = 5

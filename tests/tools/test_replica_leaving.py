@@ -20,6 +20,8 @@ from regions_support import (
     stator,
 )
 
+pytestmark = pytest.mark.extended
+
 regions = regions_support.regions
 RECEIPT_EVERY_SECONDS = 2
 

@@ -20,6 +20,8 @@ from regions_support import (
     ttl_attribute,
 )
 
+pytestmark = pytest.mark.extended
+
 pair, regions = regions_support.pair, regions_support.regions
 ACCOUNT = {"TableName": TABLE, "Key": {"pk": {"S": "account"}}}
 DEPOSIT = ACCOUNT | {"UpdateExpression": "ADD balance :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}

@@ -9,6 +9,8 @@ from amazondax import AmazonDaxClient
 from conftest import conformance
 from monitoring import until
 
+pytestmark = pytest.mark.extended
+
 
 def log_requests(program):
     url = f"http://127.0.0.1:{program.ops}/log-filter"

@@ -12,6 +12,8 @@ from conftest import conformance
 from regions import Region, until
 from scale_support import KEY, back_up, cluster, finish_import, start_import, write_files
 
+pytestmark = pytest.mark.extended
+
 TEXT = "to be or not to be " * 10_000
 
 

@@ -13,7 +13,10 @@ from collections.abc import Callable, Iterator
 import pytest
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows
 from conftest import conformance
+from dateutil.parser import isoparse
 from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, serving
+
+pytestmark = pytest.mark.extended
 
 
 class Case:
@@ -270,7 +273,7 @@ def test_a_tumbling_window_counts_its_records(case: Case) -> None:
     eventually(lambda: sum(event["state"]["count"] for event in finals()) == 3)
     assert case.events[0]["state"] == {}
     for event in case.events:
-        start, end = (datetime.datetime.fromisoformat(event["window"][edge]).timestamp() for edge in ("start", "end"))
+        start, end = (isoparse(event["window"][edge]).timestamp() for edge in ("start", "end"))
         times = [record["dynamodb"]["ApproximateCreationDateTime"] for record in event["Records"]]
         assert (end - start, times) == (1, [] if event["isFinalInvokeForWindow"] else [start])
         assert event["shardId"].startswith("shardId-") and not event["isWindowTerminatedEarly"]
@@ -292,7 +295,7 @@ def test_pause_resume_and_replay(case: Case) -> None:
     case.put(1)
     second = int(time.time())
     eventually(lambda: time.time() > second + 1.1)
-    between = datetime.datetime.now(datetime.UTC).isoformat()
+    between = datetime.datetime.now(datetime.timezone.utc).isoformat()
     case.put(2)
     worker = case.start("--replay-from", between)
     assert case.batches(1) == [[2]]

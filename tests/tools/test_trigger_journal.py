@@ -26,6 +26,8 @@ from cli_support import Stator, dev_node, eventually
 from conftest import conformance
 from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, serving
 
+pytestmark = pytest.mark.extended
+
 KILLS = int(os.environ.get("STATOR_TRIGGER_KILLS", "0"))
 SMALL = ("--partition-size-bytes=65536", "--partition-window-seconds=1")
 FAILURES = {"status": Answer(500), "error": answer({"errorType": "Error"}), "outage": Answer(503), "hang-up": Answer(0)}
@@ -200,7 +202,7 @@ def test_every_acknowledged_change_is_delivered_in_the_order_of_its_item(
     print(f"{sum(journal.acknowledged.values())} changes, {journal.repeated} repeated")
 
 
-@pytest.mark.skipif(not KILLS, reason="the least MaximumRecordAgeInSeconds is a minute")
+@pytest.mark.long
 def test_old_records_go_to_the_failure_destination_without_a_call(tmp_path: pathlib.Path) -> None:
     received: list[Json] = []
 

@@ -16,6 +16,8 @@ from test_trigger import Case, stop
 from tls_only import TlsNode
 from trigger_support import Answer, Json, answer, failed_from, numbers, serving
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["tls_only"]
 
 

@@ -14,7 +14,10 @@ from conftest import conformance
 from cryptography.hazmat.primitives import serialization
 from target_support import Json, Table, secret, started
 
-pytestmark = pytest.mark.skipif("STATOR_KAFKA_CLASSPATH" not in os.environ, reason="part of the long run")
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.skipif("STATOR_KAFKA_CLASSPATH" not in os.environ, reason="needs a Kafka broker"),
+]
 
 PASSWORD = "sesame"
 HANDLER = """

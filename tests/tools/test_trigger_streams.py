@@ -21,6 +21,8 @@ from test_trigger import Case, stop
 from trigger_support import STREAM
 from world import faked_clock, set_clock
 
+pytestmark = pytest.mark.extended
+
 
 def renew_stream(case: Case) -> None:
     case.set_stream({"StreamEnabled": False})
@@ -33,7 +35,7 @@ def stream_arn(case: Case) -> str:
 
 def a_later_second() -> str:
     time.sleep(1.05)
-    return datetime.datetime.now(datetime.UTC).isoformat()
+    return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
 
 def at_amazon(case: Case, shape: Shape) -> tuple[Amazon, Stream]:

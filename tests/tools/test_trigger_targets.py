@@ -5,16 +5,19 @@ import json
 import os
 import threading
 from collections.abc import Iterator
-from datetime import datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import boto3
 import duckdb
+import pytest
 from botocore.config import Config
 from cli_support import eventually
 from conftest import ROOT, conformance
+from dateutil.parser import isoparse
 from target_support import Json, Table, secret, started
+
+pytestmark = pytest.mark.extended
 
 
 @contextlib.contextmanager
@@ -60,7 +63,7 @@ def test_each_change_becomes_a_cloud_event_and_an_outage_gives_up_none(node: str
         assert event["id"] == event["data"]["eventID"]
         assert event["partitionkey"] == events[0]["partitionkey"]
         created = event["data"]["dynamodb"]["ApproximateCreationDateTime"]
-        assert datetime.fromisoformat(event["time"]).timestamp() == created
+        assert isoparse(event["time"]).timestamp() == created
     assert events[1]["data"]["dynamodb"]["NewImage"] == {"pk": {"S": "größe"}, "version": {"N": "2"}}
 
 

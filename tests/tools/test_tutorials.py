@@ -21,6 +21,8 @@ from botocore.client import BaseClient
 from botocore.config import Config
 from conftest import conformance
 
+pytestmark = pytest.mark.extended
+
 STORE_KEY_ID, STORE_SECRET = "my-key-id", "my-secret"
 
 

@@ -14,6 +14,8 @@ from cli_support import Stator, rows, running
 from conftest import conformance
 from figures_support import admin_of, api_of, ask, indexed_table, key, kill, query, restart, three_nodes
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
@@ -99,7 +101,9 @@ def test_usage_equals_consumed_capacity_and_outlives_the_process(tmp_path: pathl
             eventually(lambda: stator.json("usage", plain)["days"][-1]["bytes"] == 2048)
             last = rows(stator("usage", plain).out)[-1]
             assert (last[0], last[-1]) == (plain, "2.0 KiB")
-            assert (datetime.datetime.now(datetime.UTC).date() - datetime.date.fromisoformat(last[1])).days in (0, 1)
+            assert (
+                datetime.datetime.now(datetime.timezone.utc).date() - datetime.date.fromisoformat(last[1])
+            ).days in (0, 1)
 
             def writes_nothing() -> bool:
                 before = fsyncs(again.ops)

@@ -21,6 +21,8 @@ from regions_support import PORTS
 from scale_support import back_up
 from test_encryption import MARKER, marked, started
 
+pytestmark = pytest.mark.extended
+
 pytest_plugins = ["console_fixtures"]
 
 Json = dict[str, Any]

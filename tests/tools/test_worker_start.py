@@ -8,9 +8,12 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 
+import pytest
 from cli_support import DEADLINE_SECONDS, Stator, eventually
 from conftest import conformance
 from trigger_support import STREAM
+
+pytestmark = pytest.mark.extended
 
 
 class Node:

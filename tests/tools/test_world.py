@@ -13,6 +13,8 @@ from conftest import conformance
 from relay import HOST, Line
 from world import Machine, World, eventually, new_table, peers_of, world_in
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture
 def world(tmp_path: pathlib.Path) -> Iterator[World]:
@@ -56,7 +58,7 @@ def test_a_restore_has_every_write_after_the_clock_was_ahead(world: World) -> No
     node.set_clock(0)
     time.sleep(3)
     node.put(table, range(40, 100))
-    during = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    during = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
 
     node.stator("restore", "latest", "--from", table)
     assert node.count("latest") == 100

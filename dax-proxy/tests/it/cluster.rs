@@ -120,6 +120,7 @@ async fn a_write_in_flight_while_its_table_is_made_anew_reaches_every_node() {
 
 /// A write is not acknowledged while a replica may serve the old item.
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn a_silent_replica_is_waited_for_and_expelled() {
     let cluster = Nodes::start(3, Election::Lease).await;
     cluster.ready(&[0, 1, 2]).await;

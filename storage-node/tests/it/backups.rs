@@ -442,6 +442,7 @@ fn damage_one(path: &Path) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn a_new_cluster_gets_all_tables_of_a_lost_one() {
     let (lost_dir, mut lost, client) = dev().await;
     create_orders(&client, lost.api).await;

@@ -190,6 +190,7 @@ async fn a_clock_that_is_an_hour_ahead_does_no_harm() {
 
 /// Two clocks that disagree are both suspect: the cluster goes on, led by the earlier one, and deletes nothing by time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn of_two_clocks_that_disagree_the_earlier_one_leads() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = start(folder.path(), [0, 0, 0]).await;

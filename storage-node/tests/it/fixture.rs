@@ -97,6 +97,7 @@ async fn the_volume_of_commit_008d308_opens_whole() {
 
 /// A table of each volume splits, and the node becomes a cluster of three. Then the two new nodes answer without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn the_volumes_of_past_releases_grow_into_clusters() {
     for release in ["008d308", "level-2"] {
         let (dir, mut cluster, client) = (unpack(release), Cluster::start_of(0), Client::signed());
@@ -223,7 +224,7 @@ async fn write(dir: &Path, name: &str) -> Value {
 
 /// Makes the fixture that `STATOR_FIXTURE` names.
 #[tokio::test]
-#[ignore = "writes a volume of a release, once for each"]
+#[ignore = "by hand: writes a volume of a release, once for each"]
 async fn write_the_volume_of_a_release() {
     let name = format!("volume-{}", std::env::var("STATOR_FIXTURE").unwrap());
     let dir = tempfile::tempdir().unwrap();

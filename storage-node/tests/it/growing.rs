@@ -143,6 +143,7 @@ async fn a_node_that_is_alone_serves_without_a_port_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn a_node_that_has_left_stays_out_with_its_volume_and_joins_again_with_an_empty_one() {
     let (mut cluster, client) = Cluster::with_orders().await;
     for at in 0..20 {

@@ -542,3 +542,10 @@ impl Cluster {
         .await;
     }
 }
+
+/// Copies a file or a directory with its timestamps, as `cp -a` does.
+pub(crate) fn copy_files(from: &Path, to: &Path) {
+    // Log segments are mostly zeros. Only GNU's cp has this flag.
+    let sparse = cfg!(target_os = "linux").then_some("--sparse=always");
+    assert!(Command::new("cp").arg("-a").args(sparse).args([from, to]).status().unwrap().success());
+}

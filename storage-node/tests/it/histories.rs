@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::backups::{back_up, restore, switch_recovery, wait_active, wait_for_backup};
-use crate::harness::{Client, Process, dev, eventually, pk};
+use crate::harness::{Client, Process, copy_files, dev, eventually, pk};
 
 /// A node with the table `orders`, which has recovery, one item and a backup in the store `a`.
 struct Setup {
@@ -165,15 +165,7 @@ async fn an_adopted_copy_leaves_the_history_of_its_original_alone() {
     assert!(!succeeded && said.contains("in use"), "{said}");
     let program = setup.node.program.clone();
     setup.node.kill();
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .arg(setup.dir.path())
-            .arg(&staging)
-            .status()
-            .unwrap()
-            .success()
-    );
+    copy_files(setup.dir.path(), &staging);
     let (succeeded, said) =
         run(&program, &["adopt-copy", "staging", "--data-dir", staging.to_str().unwrap()]);
     assert!(succeeded, "{said}");
@@ -201,7 +193,7 @@ async fn a_recovery_after_a_rollback_names_the_other_history() {
     let mut setup = Setup::new().await;
     let (port, snapshot) = (setup.node.api, setup.stores.path().join("snapshot"));
     let copy = |from: &Path, to: &Path| {
-        assert!(Command::new("cp").arg("-aT").arg(from).arg(to).status().unwrap().success());
+        copy_files(&from.join("."), to);
     };
     let location = async |setup: &Setup| {
         setup.store_status(port).await["location"].as_str().unwrap_or_default().to_owned()

@@ -175,6 +175,7 @@ async fn harm_a_single_node(volume: &Path, stop: Stop) {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn a_single_node_recovers_or_refuses_after_a_clean_stop() {
     harm_a_single_node(tempfile::tempdir().unwrap().path(), Stop::Clean).await;
 }
@@ -186,6 +187,7 @@ async fn a_single_node_recovers_or_refuses_after_a_kill() {
 
 /// Below format level 4, the engine is fjall.
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn a_volume_of_fjall_recovers_or_refuses_after_a_kill() {
     let unpacked = crate::fixture::unpack("0.1");
     harm_a_single_node(&unpacked.path().join("volume-0.1"), Stop::Kill).await;
@@ -231,6 +233,7 @@ async fn harm_one_of_three(stop: Stop) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn one_of_three_nodes_recovers_or_is_repaired_after_a_clean_stop() {
     harm_one_of_three(Stop::Clean).await;
 }

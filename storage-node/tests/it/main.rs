@@ -9,7 +9,6 @@
 )]
 
 mod api;
-mod backup_store;
 mod backups;
 mod budgets;
 mod clocks;

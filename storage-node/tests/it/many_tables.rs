@@ -16,6 +16,7 @@ const TABLES: usize = 60;
 const ANSWER_WITHIN: Duration = Duration::from_secs(30 * 60);
 
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn all_tables_of_a_lost_cluster_return_with_their_items() {
     let count =
         std::env::var("STATOR_RESTORED_TABLES").map_or(TABLES, |text| text.parse().unwrap());

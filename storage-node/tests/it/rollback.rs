@@ -7,18 +7,16 @@ use std::process::Command;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Cluster, KEY_ID, PROGRAM, SECRET, eventually, loopback, pk};
+use crate::harness::{
+    Client, Cluster, KEY_ID, PROGRAM, SECRET, copy_files, eventually, loopback, pk,
+};
 
 /// Copies the data directory of a node, which may be running.
 fn copy(cluster: &Cluster, at: usize, is_running: bool) -> PathBuf {
     let copy = cluster.data_dir(100 + at);
     let signal = |name| is_running.then(|| cluster.nodes[at].signal(name));
     signal("STOP");
-    let copied = Command::new("cp")
-        .args(["-a", "--sparse=always"])
-        .args([&cluster.data_dir(at), &copy])
-        .status();
-    assert!(copied.unwrap().success());
+    copy_files(&cluster.data_dir(at), &copy);
     signal("CONT");
     copy
 }
@@ -95,6 +93,7 @@ async fn a_node_with_an_old_copy_of_its_volume_is_refilled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn a_copy_waits_for_the_only_peer_that_knows_a_later_state() {
     let (mut cluster, client) = Cluster::with_orders().await;
     put(&cluster, &client, 0..5, (1, 2)).await;
@@ -146,6 +145,7 @@ async fn copies_of_all_volumes_wait_for_one_command() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn the_only_witness_returns_too_late_and_the_others_give_up_their_history() {
     let (mut cluster, client) = Cluster::with_orders().await;
     put(&cluster, &client, 0..5, (1, 2)).await;

@@ -181,6 +181,7 @@ async fn a_replica_that_differs_is_not_read_and_is_kept_until_the_others_are_who
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn a_read_that_meets_damage_begins_a_repair_that_outlasts_crashes() {
     let (mut cluster, client) = filled_cluster().await;
     let volume = cluster.data_dir(2);

@@ -119,6 +119,7 @@ async fn wait_until_settled(client: &Client, node: &Process) {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
     let disk = SmallDisk::new(320);
     let mut node = disk.dev();
@@ -185,6 +186,7 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_compaction_that_does_not_fit_ends_early_and_succeeds_after_more_deletions() {
     let disk = SmallDisk::new(32);
     let directory = disk.seen_from_outside();
@@ -220,6 +222,7 @@ async fn a_compaction_that_does_not_fit_ends_early_and_succeeds_after_more_delet
 
 /// All replicas write the same, so the fullest disk decides, whichever node is asked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
 async fn one_full_disk_of_three_refuses_data_on_every_node() {
     let disk = SmallDisk::new(320);
     let folder = tempfile::tempdir().unwrap();
@@ -261,6 +264,7 @@ async fn one_full_disk_of_three_refuses_data_on_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_node_waits_for_a_disk_that_others_have_filled() {
     let disk = SmallDisk::new(200);
     let mut node = disk.dev();

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 pub const WORKERS: [&str; 3] = ["node-1", "node-2", "node-3"];
 /// The node that runs the API server.
 pub(super) const CONTROL_PLANE: &str = "control-plane";
-/// A directory that all nodes of [`Layout::ThreeZones`] share.
+/// A directory that all nodes share.
 pub(super) const SHARED: &str = "/shared";
 
 /// With leader election, these components would exit whenever a busy machine delays a renewal.

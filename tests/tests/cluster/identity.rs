@@ -7,6 +7,7 @@ use serde_json::json;
 use super::{START_LIMIT, alone, create_table, start};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn a_wiped_volume_does_not_vote_and_says_why() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -112,6 +112,7 @@ async fn print(cluster: &mut NodeProcesses, number: usize, written: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn overwrites_of_a_few_items_leave_a_short_log_on_one_node() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
@@ -126,6 +127,7 @@ async fn overwrites_of_a_few_items_leave_a_short_log_on_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn a_paused_node_catches_up_under_load_and_logs_stay_within_their_bound() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -75,6 +75,7 @@ async fn a_cluster_grows_from_one_node_to_five_and_shrinks_to_three_under_load()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn a_single_node_hands_all_it_has_to_another_one_under_load() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -175,11 +175,13 @@ async fn a_node_lives_and_serves_the_others() {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn three_nodes_live_and_serve_the_others() {
     overload_nodes(3).await;
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn a_cache_lives_and_serves_the_others() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

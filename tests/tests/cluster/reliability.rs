@@ -12,6 +12,7 @@ use super::alone;
 const ATTEMPTS: u32 = 10;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn nothing_is_lost_while_partitions_split_and_move_and_nodes_die_come_and_go() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

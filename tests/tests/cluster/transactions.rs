@@ -76,6 +76,7 @@ async fn count(client: &Client, number: usize) -> u64 {
 /// Coordinators are killed while their transactions are between prepare and commit. No transaction is done by half, and each
 /// key can be written again soon.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --long"]
 async fn a_killed_coordinator_leaves_nothing_half_done_and_nothing_locked() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

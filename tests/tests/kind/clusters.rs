@@ -14,7 +14,7 @@ fn up(cluster: &Cluster, layout: Layout) -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "starts a Kubernetes cluster: takes root; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_cluster_serves_survives_cuts_and_leaves_nothing_behind() {
     let it = Temporary::new();
     let before = Residue::before(&it.state(), it.cluster.control_group());
@@ -46,7 +46,7 @@ fn a_cluster_serves_survives_cuts_and_leaves_nothing_behind() {
 
 /// The Docker of another cluster stands for that of the machine, and its node image for kind's.
 #[test]
-#[ignore = "starts a Kubernetes cluster: takes root; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn the_docker_of_the_machine_is_used_and_the_clusters_of_the_user_stay() {
     let users = Temporary::new();
     up(&users.cluster, Layout::OneNode).unwrap();
@@ -157,7 +157,7 @@ fn a_volume_grows(it: &Temporary) {
 }
 
 #[test]
-#[ignore = "takes root; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_directory_of_another_is_not_touched() {
     let it = Temporary::new();
     std::fs::create_dir(it.state()).unwrap();

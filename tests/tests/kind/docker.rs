@@ -47,10 +47,8 @@ fn stand_ins(folder: &Path) -> [Image; 2] {
     let mut rust =
         images::from_machine(base_of("build"), &["sh", "cp", "mkdir", "rm", "strip"], &[]).unwrap();
     rust.runs_as_root = true;
-    for (name, script) in [("cargo", CARGO), ("apt-get", "#!/bin/sh\n")] {
-        std::fs::write(folder.join(name), script).unwrap();
-        rust.files.push(Program { source: folder.join(name), target: format!("/bin/{name}") });
-    }
+    std::fs::write(folder.join("cargo"), CARGO).unwrap();
+    rust.files.push(Program { source: folder.join("cargo"), target: "/bin/cargo".to_owned() });
     let program =
         |name| Program { source: built.join(name), target: format!("/usr/local/bin/{name}") };
     rust.files.extend(PROGRAMS.map(program));
@@ -68,7 +66,7 @@ fn stand_ins(folder: &Path) -> [Image; 2] {
 }
 
 #[test]
-#[ignore = "starts a Docker: takes root; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn the_dockerfile_builds_and_the_compose_file_keeps_its_data() {
     let it = Temporary::engine();
     let docker = |arguments: &[&str]| it.run("docker", arguments);

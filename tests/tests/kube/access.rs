@@ -41,7 +41,7 @@ pub(crate) fn grant(namespace: &str, level: Option<&str>) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn a_pod_without_a_key_reads_and_cannot_write_until_its_grant_is_removed() {
     let _turn = turn();
     registered();

@@ -52,7 +52,7 @@ async fn tables(database: &Database) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 async fn a_table_that_was_deleted_with_its_data_comes_back_from_a_backup_in_s3() {
     let _turn = turn();
     let ready = || wait_condition(&format!("table/{TABLE}"), "Ready", LIMIT);
@@ -86,7 +86,7 @@ async fn a_table_that_was_deleted_with_its_data_comes_back_from_a_backup_in_s3()
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn a_schedule_has_its_backup_checked_and_no_table_stays_behind() {
     let _turn = turn();
     let schedule = json!({

@@ -104,7 +104,7 @@ fn primary() -> Option<String> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     let _turn = turn();
     let machine = Machine::find();

@@ -31,7 +31,7 @@ fn kinds(objects: &[Value], kind: &str) -> usize {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn the_chart_renders_what_its_values_say() {
     let objects = rendered(&[]).unwrap();
     let definitions: Vec<_> =
@@ -75,7 +75,7 @@ fn defaults(settings: &[&str]) -> Value {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn images_are_pulled_only_from_a_registry_that_the_values_name() {
     let operator = |settings: &[&str]| {
         let objects = rendered(settings).unwrap();
@@ -94,7 +94,7 @@ fn images_are_pulled_only_from_a_registry_that_the_values_name() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn an_account_is_text_also_where_yaml_reads_a_number() {
     let account = |setting| defaults(&[setting])["storageCluster"]["accountId"].clone();
     assert_eq!(account("storageCluster.accountId=123456789012"), "123456789012");
@@ -105,7 +105,7 @@ fn an_account_is_text_also_where_yaml_reads_a_number() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn the_operator_runs_as_the_values_say() {
     let objects = rendered(&[
         "enabled=true",
@@ -132,7 +132,7 @@ fn the_operator_runs_as_the_values_say() {
 }
 
 #[test]
-#[ignore = "needs helm; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn the_values_schema_refuses_what_the_chart_does_not_know() {
     for (setting, named) in [
         ("operator.replica=1", "replica"),
@@ -150,7 +150,7 @@ fn the_values_schema_refuses_what_the_chart_does_not_know() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn an_uninstalled_chart_leaves_definitions_objects_and_a_table_that_serves() {
     let _turn = turn();
     let absence = Undo::new(|| {

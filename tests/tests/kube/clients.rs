@@ -98,7 +98,7 @@ fn command_line(endpoint: &Endpoint) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn stock_clients_use_the_table_through_the_database_service() {
     let _turn = turn();
     let endpoint = endpoints::service("dynamodb", 8000);
@@ -107,7 +107,7 @@ fn stock_clients_use_the_table_through_the_database_service() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn stock_clients_use_the_table_through_the_cache_service() {
     let _turn = turn();
     let endpoint = endpoints::service("dax", 8111);
@@ -116,7 +116,7 @@ fn stock_clients_use_the_table_through_the_cache_service() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn the_tutorial_works_as_written() {
     let _turn = turn();
     let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/tutorial.py");

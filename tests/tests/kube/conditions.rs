@@ -42,7 +42,7 @@ pub(crate) fn without_alarm(what: &str, limit: Duration, is_done: impl Fn() -> b
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_deleted_pod_degrades_nothing() {
     let _turn = turn();
     for (name, owner) in
@@ -61,7 +61,7 @@ fn a_deleted_pod_degrades_nothing() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_cache_that_only_its_kubelet_reaches_is_degraded() {
     let _turn = turn();
     let machine = Machine::required();
@@ -74,7 +74,7 @@ fn a_cache_that_only_its_kubelet_reaches_is_degraded() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_killed_pod_is_explained_by_its_signal() {
     let _turn = turn();
     let restarts =
@@ -97,7 +97,7 @@ fn a_killed_pod_is_explained_by_its_signal() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_pod_of_a_deployment_is_told_which_grant_it_lacks() {
     let _turn = turn();
     registered();

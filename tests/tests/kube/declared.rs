@@ -127,7 +127,7 @@ fn names(indexes: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 async fn indexes_streams_expiry_tags_throughput_and_protection_follow_the_manifest() {
     let _turn = turn();
     let mut wanted = manifest();

@@ -153,7 +153,7 @@ async fn busiest_leader() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn the_pod_that_leads_is_killed_under_load() {
     let _turn = turn();
     let (machine, load) = (Machine::required(), Load::unpaced(1).await);
@@ -167,7 +167,7 @@ async fn the_pod_that_leads_is_killed_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn a_kube_node_is_cut_off_under_load_and_healed() {
     let _turn = turn();
     let (machine, load) = (Machine::required(), Load::unpaced(2).await);
@@ -187,7 +187,7 @@ async fn a_kube_node_is_cut_off_under_load_and_healed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn all_three_pods_are_killed_at_once_under_load() {
     let _turn = turn();
     let (machine, load) = (Machine::required(), Load::unpaced(3).await);
@@ -200,7 +200,7 @@ async fn all_three_pods_are_killed_at_once_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 async fn a_changed_image_rolls_one_node_at_a_time_and_fails_no_acknowledged_write() {
     let _turn = turn();
     let load = Load::start(4).await;
@@ -232,7 +232,7 @@ async fn volumes_of(node: &str, other: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn a_node_that_loses_its_volume_under_load_is_replaced_without_help() {
     let _turn = turn();
     let load = Load::start(5).await;

@@ -156,7 +156,7 @@ impl Drop for Region<'_> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
     let _turn = turn();
     let folder = tempfile::tempdir().unwrap();
@@ -221,7 +221,7 @@ fn two_regions_converge_after_a_cut_and_keep_their_items_after_the_deletion() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn one_manifest_creates_and_pairs_two_regions() {
     let _turn = turn();
     let folder = tempfile::tempdir().unwrap();

@@ -228,7 +228,7 @@ impl Nodes for Pods {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes thirty minutes; cargo xtask reliability --kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn nothing_is_lost_while_the_operator_replaces_adds_drains_and_updates_nodes() {
     let _turn = turn();
     let number = |name: &str| std::env::var(name).unwrap().parse::<u64>().unwrap();

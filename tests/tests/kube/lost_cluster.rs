@@ -87,7 +87,7 @@ fn lose_all_volumes() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn all_tables_come_back_with_their_settings_after_the_loss_of_all_volumes() {
     let _turn = turn();
     let database = Database::connect();

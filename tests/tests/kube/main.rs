@@ -3,7 +3,7 @@
 //! It runs on any cluster that `KUBECONFIG` names, if the images `local/stator-*` are
 //! loaded there. `cargo xtask test --only kubernetes` does all of it. The tests share one installation. They run one after
 //! another in any order, and each leaves the installation healthy. They are ignored unless asked for.
-//! [`long_run`] and some other tests belong to `cargo xtask test --long`; `tools/xtask/src/kubernetes.rs` lists them.
+//! Those of the extended tier must also pass on a cluster of one node, where the phase `kind` runs them.
 //! [`readme`] and [`upgrade`] install the chart themselves, so each needs a new cluster.
 //!
 //! The environment must have kubectl and helm on the `PATH`, and may set:

@@ -51,7 +51,7 @@ fn pod(name: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn data_outlasts_an_eviction_a_fence_and_a_hibernation() {
     let _turn = turn();
     let release = Undo::new(|| {

@@ -44,7 +44,7 @@ impl Drop for Cluster {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn every_rack_gets_a_zone_while_kube_nodes_are_scarce() {
     let _turn = turn();
     let cluster = Cluster("scarce");
@@ -60,7 +60,7 @@ fn every_rack_gets_a_zone_while_kube_nodes_are_scarce() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn the_api_servers_refusals_reach_the_user() {
     let _turn = turn();
     let cluster = Cluster("unadmitted");

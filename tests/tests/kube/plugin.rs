@@ -29,7 +29,7 @@ fn plugin(folder: &Path, arguments: &[&str]) -> Command {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn the_plugin_shows_writes_reads_and_reports() {
     let _turn = turn();
     let folder = tempfile::tempdir().unwrap();

@@ -58,7 +58,7 @@ fn writes() -> BTreeMap<String, u64> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn converged_objects_cause_no_writes() {
     let _turn = turn();
     // The test before this one may still cause some writes, such as the status of a pod.

@@ -15,11 +15,9 @@ use super::machine::Machine;
 const README: &str = include_str!("../../../README.md");
 const LIMIT: Duration = Duration::from_secs(420);
 
-/// Returns the code blocks of the section, in this language.
+/// Returns the code blocks in this language.
 fn blocks(language: &str) -> Vec<&'static str> {
-    let (_, section) = README.split_once("\n## On Kubernetes\n").unwrap();
-    let (section, _) = section.split_once("\n## ").unwrap();
-    let blocks = section.split("```").skip(1).step_by(2);
+    let blocks = README.split("```").skip(1).step_by(2);
     blocks.filter_map(|block| block.strip_prefix(language)).collect()
 }
 
@@ -33,7 +31,7 @@ fn await_ready(name: &str) {
 }
 
 #[test]
-#[ignore = "needs a new Kubernetes cluster; cargo xtask test --only readme runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn the_readme_works_as_written_on_one_node() {
     assert_eq!(get(&["nodes"])["items"].as_array().unwrap().len(), 1);
     // xtask has done what the lines before this one do.
@@ -49,6 +47,7 @@ fn the_readme_works_as_written_on_one_node() {
         let kind = object["kind"].as_str().unwrap().to_owned();
         let name = format!("{kind}/{}", object["metadata"]["name"].as_str().unwrap());
         if kind == "Pod" {
+            await_ready("daxcluster/default");
             let image = object["spec"]["containers"][0]["image"].as_str().unwrap();
             Machine::required().pack_and_load(&images::aws_cli(&python(), image).unwrap());
         }
@@ -59,7 +58,8 @@ fn the_readme_works_as_written_on_one_node() {
             });
             assert!(!get(&[&name]).to_string().contains("AWS_SECRET_ACCESS_KEY"));
             let answer: Value = serde_json::from_str(&run(&mut kubectl(&["logs", &name]))).unwrap();
-            assert_eq!(answer["Count"], 0, "{answer}");
+            assert_eq!(answer["Item"]["id"]["S"], "o-1", "{answer}");
+            assert_eq!(answer["ConsumedCapacity"]["CapacityUnits"], 0.0, "no cache hit: {answer}");
         } else {
             await_ready(&name);
         }
@@ -75,6 +75,14 @@ fn the_readme_works_as_written_on_one_node() {
     assert_eq!(warnings, "");
 
     a_cluster_that_waits_for_machines_can_be_corrected();
+    uninstall();
+}
+
+/// Leaves the cluster to the other tests, which install the chart with their own values.
+fn uninstall() {
+    run(&mut kubectl(&["delete", "namespace", NAMESPACE, "--timeout=300s"]));
+    run(Command::new("helm").args(["uninstall", "stator", "--wait"]));
+    run(&mut kubectl(&["delete", "--filename", concat!(env!("STATOR_WORKSPACE"), "/crds")]));
 }
 
 fn a_cluster_that_waits_for_machines_can_be_corrected() {

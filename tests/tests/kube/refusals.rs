@@ -22,7 +22,7 @@ fn check(manifest: &str, named: &str) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn every_manifest_of_the_corpus_is_refused_and_leaves_nothing() {
     let _turn = turn();
     let before = objects();
@@ -46,7 +46,7 @@ fn objects() -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn what_cannot_be_done_is_terminal_and_done_in_no_part() {
     let _turn = turn();
     let encrypted = example()
@@ -73,7 +73,7 @@ fn what_cannot_be_done_is_terminal_and_done_in_no_part() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn what_cannot_be_changed_is_refused_and_the_message_says_why() {
     let _turn = turn();
     let fixed = |object: &str, spec: &str, named: &str| {
@@ -102,7 +102,7 @@ fn what_cannot_be_changed_is_refused_and_the_message_says_why() {
 
 /// The cluster hibernates, so its volumes do not grow, as with a driver that cannot do it.
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_volume_size_that_was_not_reached_can_go_back() {
     let _turn = turn();
     let sized = |size: &str| {
@@ -143,7 +143,7 @@ fn delete(kind: &str, name: &str) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn a_manifest_that_breaks_a_rule_is_refused_and_the_field_is_named() {
     let _turn = turn();
     let example = example();

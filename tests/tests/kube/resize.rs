@@ -111,7 +111,7 @@ async fn make_table(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn a_cluster_grows_and_shrinks_while_clients_write() {
     let _turn = turn();
     let _end = EndAfterFailure;

@@ -80,7 +80,7 @@ fn run_pod(namespace: &Namespace, name: &str, container: &Value) -> (bool, Strin
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only shipped runs it"]
+#[ignore = "cargo xtask test --long"]
 fn every_sdk_finds_its_table_from_a_pod_with_identity_and_tls() {
     let _turn = turn();
     registered();

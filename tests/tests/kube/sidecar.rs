@@ -106,7 +106,7 @@ pub(crate) fn registered() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn a_pod_that_asks_has_a_cache_of_its_own() {
     let _turn = turn();
     registered();
@@ -141,7 +141,7 @@ fn a_pod_that_asks_has_a_cache_of_its_own() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_job_with_a_cache_completes() {
     let _turn = turn();
     registered();
@@ -184,7 +184,7 @@ fn a_job_with_a_cache_completes() {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --extended"]
 fn a_wish_that_cannot_be_is_refused_and_who_does_not_ask_is_left_alone() {
     let _turn = turn();
     registered();
@@ -213,7 +213,7 @@ fn a_wish_that_cannot_be_is_refused_and_who_does_not_ask_is_left_alone() {
 
 /// Without an operator, pods start without a cache. When it is back with a new certificate, new pods get one again.
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 fn without_an_operator_pods_are_made_as_they_are() {
     let _turn = turn();
     registered();

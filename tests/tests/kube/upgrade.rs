@@ -23,7 +23,7 @@ fn tags() -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a new Kubernetes cluster; cargo xtask test --only shipped runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn the_chart_of_the_last_release_is_upgraded_under_writes() {
     let archive =
         |name| variable("STATOR_RELEASED_IMAGES").join(Path::new(name).with_extension("tar"));

@@ -50,7 +50,7 @@ async fn clean_up(database: &Database, tables: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --only kubernetes runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn the_example_records_sessions_that_expire_and_misses_none_during_a_pause() {
     let _turn = turn();
     registered();
@@ -104,7 +104,7 @@ async fn the_example_records_sessions_that_expire_and_misses_none_during_a_pause
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn a_table_is_served_as_rest_routes_searched_and_copied_as_parquet() {
     let _turn = turn();
     apply(include_str!("../../../examples/session-app/todo/kubernetes.yaml"));
@@ -161,7 +161,7 @@ async fn a_table_is_served_as_rest_routes_searched_and_copied_as_parquet() {
 
 /// The other endpoint is the cluster itself, under its root key.
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn migrations_wait_for_a_labelled_secret_and_move_a_table_in_and_out() {
     let _turn = turn();
     let database = Database::connect();

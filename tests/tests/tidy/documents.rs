@@ -203,10 +203,14 @@ fn paths_in_documents_lead_somewhere() {
 }
 
 #[test]
-fn ci_runs_the_test_command_of_the_readme() {
-    let command = "cargo xtask test";
-    assert!(fs::read_to_string(root().join(".ci/run")).unwrap().contains(command));
-    assert!(fs::read_to_string(root().join("README.md")).unwrap().contains(command));
+fn ci_runs_the_test_commands_of_the_readme() {
+    let commands = |file| -> Vec<String> {
+        let text = read(file);
+        let lines = text.lines().filter(|line| line.starts_with("cargo xtask test"));
+        lines.map(|line| line.split('#').next().unwrap().trim().to_owned()).collect()
+    };
+    assert_eq!(commands(".ci/run"), ["cargo xtask test", "cargo xtask test --extended"]);
+    assert_eq!(commands("README.md"), commands(".ci/run"));
 }
 
 #[test]

@@ -71,13 +71,11 @@ fn the_entry_points_of_cold_rooms_are_boxed() {
 }
 
 #[test]
-fn the_test_build_optimises_every_room() {
-    for settings in ["optimised.toml", "optimised-in-ci.toml"] {
-        let text = fs::read_to_string(root().join("tools/xtask").join(settings)).unwrap();
-        for room in fs::read_dir(root().join("storage-node/rooms")).unwrap() {
-            let package = format!("stator-storage-node-{}.", room.unwrap().file_name().display());
-            assert!(text.contains(&package), "{settings} lacks {package}");
-        }
+fn the_test_build_optimises_the_data_path() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    for layer in ["items", "core", "group", "catalog", "table", "replication", "rpc", "engine"] {
+        let setting = format!("stator-storage-node-{layer}.opt-level = 1");
+        assert!(manifest.contains(&setting), "the dev profile lacks {setting}");
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct Options {
 
 impl Options {
     fn profile(&self) -> &'static str {
-        if self.release { "release" } else { "measure" }
+        if self.release { "dist" } else { "measure" }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs the published DAX clients for JavaScript and Java, and compares each answer with that of the storage node.
 //!
-//! `cargo xtask test` runs each client's matrix of operations once. `cargo xtask dax-clients` runs it without TLS, under TLS, and
+//! The extended tier runs each client's matrix of operations once. `cargo xtask dax-clients` runs it without TLS, under TLS, and
 //! with a cache of three nodes.
 
 use std::path::Path;
@@ -8,20 +8,18 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::linted;
-use crate::pair::{
-    CACHE, CACHE_TLS, Cache, NODE, client_environment, ports_are_free, with_temporary_cache,
-};
+use crate::pair::{Cache, Endpoints, client_environment, with_temporary};
 use crate::process::{cache_directory, on_path, run as run_command, workspace_root};
 use crate::python;
 use crate::sdks::{java, javascript};
 use crate::setup::{NODE_JS, Needed, packages};
+use crate::test_build;
 
 /// Password of Java's store of authorities. Java needs one, though it protects nothing here.
 const PASSWORD: &str = "changeit";
 
 /// The tools that fetch and run the clients.
-const TOOLS: [Needed; 2] = [
+pub(crate) const TOOLS: [Needed; 2] = [
     NODE_JS,
     Needed {
         what: "a JDK and Maven",
@@ -32,12 +30,13 @@ const TOOLS: [Needed; 2] = [
 
 /// Runs each client's matrix of operations once. The programs must have been built.
 pub(crate) fn run_once() -> Result<()> {
-    ports_are_free()?;
     let mut matrices = matrices()?;
-    with_temporary_cache("dev", Cache::default(), || {
+    with_temporary(Cache::default(), |at| {
         matrices.iter_mut().try_for_each(|matrix| {
             run_command(
-                matrix.envs(client_environment(NODE)).env("STATOR_DAX", format!("dax://{CACHE}")),
+                matrix
+                    .envs(client_environment(&at.node))
+                    .env("STATOR_DAX", format!("dax://{}", at.cache)),
             )
         })
     })
@@ -60,26 +59,29 @@ fn matrices() -> Result<[Command; 2]> {
 
 /// Builds everything, then runs each client's matrix of operations without TLS, under TLS and with three nodes.
 pub(crate) fn run() -> Result<()> {
-    ports_are_free()?;
     let mut matrices = matrices()?;
-    linted::build_programs(&["storage-node", "dax-proxy"])?;
+    test_build::build_programs(&["storage-node", "dax-proxy"])?;
     let folder = std::env::temp_dir().join(format!("stator-certificate-{}", std::process::id()));
     std::fs::create_dir_all(&folder).context("no temporary folder")?;
     let outcome = make_certificate(&folder).and_then(|()| {
-        let mut run_all = |url: String| {
+        let mut run_all = |at: &Endpoints, url: String| {
             println!("{url}");
             matrices.iter_mut().try_for_each(|matrix| {
-                run_command(trusting(matrix, &folder).env("STATOR_DAX", &url))
+                run_command(
+                    trusting(matrix, &folder)
+                        .envs(client_environment(&at.node))
+                        .env("STATOR_DAX", &url),
+                )
             })
         };
         let alone = Cache { cluster: false, certificate: Some(&folder) };
-        with_temporary_cache("dev", alone, || {
-            run_all(format!("dax://{CACHE}"))?;
-            run_all(format!("daxs://{CACHE_TLS}"))
+        with_temporary(alone, |at| {
+            run_all(at, format!("dax://{}", at.cache))?;
+            run_all(at, format!("daxs://{}", at.cache_tls))
         })?;
         let cluster = Cache { cluster: true, certificate: None };
         println!("three nodes");
-        with_temporary_cache("dev", cluster, || run_all(format!("dax://{CACHE}")))
+        with_temporary(cluster, |at| run_all(at, format!("dax://{}", at.cache)))
     });
     std::fs::remove_dir_all(&folder).context("cannot remove the certificate")?;
     outcome
@@ -104,10 +106,10 @@ fn make_certificate(folder: &Path) -> Result<()> {
     )
 }
 
-/// Adds access keys to the environment of a matrix, and the authority in `folder` as a trusted one.
+/// Makes a matrix trust the authority in `folder`.
 fn trusting<'a>(matrix: &'a mut Command, folder: &Path) -> &'a mut Command {
     let store = folder.join("authorities.p12");
-    matrix.envs(client_environment(NODE)).env("NODE_EXTRA_CA_CERTS", folder.join("ca.crt")).env(
+    matrix.env("NODE_EXTRA_CA_CERTS", folder.join("ca.crt")).env(
         "JAVA_TOOL_OPTIONS",
         format!(
             "-Djavax.net.ssl.trustStore={} -Djavax.net.ssl.trustStorePassword={PASSWORD}",

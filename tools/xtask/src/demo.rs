@@ -45,23 +45,33 @@ pub(crate) struct Options {
     /// Run the demo on Kubernetes: on a new kind cluster, or on the current one.
     #[arg(long, value_enum, num_args = 0..=1, default_missing_value = "kind")]
     kubernetes: Option<Target>,
-    /// Build profile of the programs: demo builds in minutes, release builds longer and makes the fastest programs.
+    /// Build profile of the programs: demo builds in minutes, release builds longer and makes fast programs.
     #[arg(long, default_value = "demo")]
     profile: String,
     /// Run the programs as they were last built.
     #[arg(long, conflicts_with = "kubernetes")]
     no_build: bool,
+    /// Build storage-node, dax-proxy and stator for the tutorials, and start nothing.
+    #[arg(long, conflicts_with_all = ["kubernetes", "no_build"])]
+    build_only: bool,
     /// A Python that has boto3 (default: an environment that the demo creates).
     #[arg(long, conflicts_with = "kubernetes")]
     python: Option<PathBuf>,
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
+    if options.build_only {
+        return local::build(options, &["storage-node", "dax-proxy", "stator"]);
+    }
     let stop = Arc::new(AtomicBool::new(false));
     let flag = stop.clone();
     ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed)).context("no signal handler")?;
     let manifest = workspace_root().join(&options.manifest);
-    let serving = Serving { until: (!options.once).then(|| stop.clone()), manifest: &manifest };
+    let serving = Serving {
+        until: (!options.once).then(|| stop.clone()),
+        manifest: &manifest,
+        first_text: std::fs::read(&manifest).ok(),
+    };
     if let Some(target) = options.kubernetes {
         setup::build_tools()?;
         let python = python::environment(python::DEMO)?;
@@ -86,6 +96,8 @@ struct Serving<'a> {
     /// Ctrl-C sets it. `None` if the demo ends at once.
     until: Option<Arc<AtomicBool>>,
     manifest: &'a Path,
+    /// The manifest at the start, so that an edit during the first requests is applied too.
+    first_text: Option<Vec<u8>>,
 }
 
 impl Serving<'_> {
@@ -94,7 +106,7 @@ impl Serving<'_> {
         let Some(stop) = &self.until else {
             return Ok(());
         };
-        let mut applied = std::fs::read(self.manifest).ok();
+        let mut applied = self.first_text.clone();
         while !stop.load(Ordering::Relaxed) {
             for child in children.iter_mut() {
                 child.check_running()?;

@@ -5,9 +5,9 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::linted;
-use crate::pair::{CACHE, NODE, ports_are_free, with_temporary};
+use crate::pair::{Cache, with_temporary};
 use crate::process::{program_path, run as run_command};
+use crate::test_build;
 
 /// Flags of `cargo xtask fuzz-requests`.
 #[derive(Args)]
@@ -22,15 +22,16 @@ pub(crate) struct Options {
 
 /// Fails at the first answer with a status other than 200, 400 and 413, and when a program has ended.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    ports_are_free()?;
-    linted::build_programs(&["storage-node", "dax-proxy", "request-fuzzer"])?;
+    test_build::build_programs(&["storage-node", "dax-proxy", "request-fuzzer"])?;
     let mut fuzzer = Command::new(program_path("dev", "request-fuzzer"));
-    for endpoint in [NODE, CACHE] {
-        fuzzer.args(["--endpoint", &format!("http://{endpoint}")]);
-    }
     fuzzer.args(["--seconds", &options.seconds]);
     if let Some(seed) = &options.seed {
         fuzzer.args(["--seed", seed]);
     }
-    with_temporary("dev", || run_command(&mut fuzzer))
+    with_temporary(Cache::default(), |at| {
+        run_command(
+            fuzzer
+                .args([&at.node, &at.cache].map(|address| format!("--endpoint=http://{address}"))),
+        )
+    })
 }

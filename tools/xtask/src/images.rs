@@ -6,13 +6,14 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::process::{PROGRAMS, build, program_path, require, run as run_command, workspace_root};
+use crate::process::{PROGRAMS, program_path, require, run as run_command, workspace_root};
+use crate::program_build::build;
 
 /// Flags of `cargo xtask images`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Build profile of the programs: dev or release.
-    #[arg(long, default_value = "release")]
+    /// Build profile of the programs: demo builds soonest and is enough for kind; release and dist are optimised.
+    #[arg(long, default_value = "demo")]
     pub(crate) profile: String,
     /// Tag of the images `local/stator-<program>`. By default it is the one that the chart uses.
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
@@ -34,7 +35,11 @@ pub(crate) const SHIPPED: [&str; 4] = ["storage-node", "dax-proxy", "operator", 
 pub(crate) fn run(options: &Options) -> Result<()> {
     check_host()?;
     build(&options.profile, &[&PROGRAMS[..], &[WORKER, PACKER]].concat())?;
-    pack(options, &SHIPPED).map(drop)
+    pack(options, &SHIPPED)?;
+    if options.profile == "demo" {
+        println!("these programs are not optimised; for production, use --profile release or dist");
+    }
+    Ok(())
 }
 
 /// Call it before the build, which takes minutes.

@@ -8,7 +8,8 @@ use clap::ValueEnum;
 
 use crate::local_kubernetes::{self, Cluster};
 use crate::process::{self, PROGRAMS, program_path, workspace_root};
-use crate::{images, linted, nextest, sdks, setup, upgrade};
+use crate::tier::{self, Tier};
+use crate::{images, nextest, sdks, setup, test_build, upgrade};
 
 /// The tag of the image that the end-to-end suite rolls out.
 const NEXT: &str = "next";
@@ -18,12 +19,8 @@ const RELEASED: &str = "released";
 const ON_OTHER_CLUSTERS: &str = "test(/^(readme|upgrade|sdks)::/)";
 /// The soak, and the test that runs nine storage nodes.
 const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
-/// Further paths and faults of features that the default run tests as well. They belong to the long run.
-/// That needs root, so a suite that uses port-forwards includes them.
-const FURTHER: &str = "test(/^quiet::/) | test(faults::the_pod_that_leads) | test(faults::a_kube_node_is_cut_off) \
-    | test(through_the_database_service) | test(refusals::every_manifest) | test(lifecycle::a_storage_cluster_object) \
-    | test(sidecar::a_job) | test(/^workers::(migrations|a_table)/) | test(/^conditions::a_(deleted|cache|killed)/) \
-    | test(faults::all_three_pods) | test(global_tables::two_regions)";
+/// The tests that need a kind cluster or a Docker engine.
+pub(crate) const TESTS: &str = "binary_id(stator-tests::kube) | binary_id(stator-tests::kind)";
 /// The Service in `tests/tests/kube/s3.yaml`.
 const S3_SERVICE: &str = "http://s3.stator-e2e-s3.svc:9000";
 
@@ -38,57 +35,58 @@ pub(crate) enum Target {
     KindForwarded,
 }
 
+impl Target {
+    /// The variable that makes the tests use port-forwards, if they have to.
+    fn variable(self) -> Option<(&'static str, &'static str)> {
+        (self == Self::KindForwarded || !setup::is_root()).then_some(("STATOR_PORT_FORWARD", "1"))
+    }
+}
+
 /// Installs the programs and the node image.
 pub(crate) fn set_up() -> Result<()> {
-    linted::build()?;
+    test_build::build()?;
     process::run(local_kubernetes::program("dev").arg("setup"))
 }
 
 /// Runs the tests of our kind clusters themselves, and writes a JUnit report to `report`.
 pub(crate) fn test_clusters(report: &Path) -> Result<()> {
-    linted::build()?;
+    test_build::build()?;
     process::run(&mut suite("kind", "test(/^clusters::/)", report)?)
 }
 
 /// Builds the Dockerfile's targets, and starts the Compose file.
 pub(crate) fn test_docker(python: &Path, report: &Path) -> Result<()> {
-    linted::build()?;
+    test_build::build()?;
     process::run(suite("kind", "test(/^docker::/)", report)?.env("STATOR_PYTHON", python))
 }
 
 /// Runs the end-to-end suite on a new cluster with three zones.
 pub(crate) fn end_to_end(target: Target, python: &Path, report: &Path) -> Result<()> {
-    let is_forwarded = target == Target::KindForwarded || !setup::is_root();
-    let left_out =
-        if is_forwarded { LONG_RUN.to_owned() } else { format!("{LONG_RUN} | {FURTHER}") };
-    let mut suite = suite("kube", &format!("not ({ON_OTHER_CLUSTERS} | {left_out})"), report)?;
-    if is_forwarded {
-        suite.env("STATOR_PORT_FORWARD", "1");
-    }
-    in_three_zones("end-to-end", python, &[suite])
+    let mut suite = suite("kube", &format!("not ({ON_OTHER_CLUSTERS} | {LONG_RUN})"), report)?;
+    suite.envs(target.variable());
+    with_images("end-to-end", &[], python, &[suite])
 }
 
 /// Runs the soak, and the tests that the suite skips.
 pub(crate) fn long_run(python: &Path, variables: &[(&str, &str)]) -> Result<()> {
     let report = process::target_directory().join("test-reports/kubernetes-soak.xml");
-    let mut suite = suite("kube", &format!("{LONG_RUN} | {FURTHER}"), &report)?;
+    let mut suite = suite("kube", LONG_RUN, &report)?;
     suite.args(["--profile=long", "--no-capture"]).envs(variables.iter().copied());
-    in_three_zones("reliability", python, &[suite])
+    with_images("reliability", &[], python, &[suite])
 }
 
-/// Follows the README on a new cluster of one node.
-pub(crate) fn readme(python: &Path, report: &Path) -> Result<()> {
-    linted::build()?;
-    let archives = pack("readme", env!("CARGO_PKG_VERSION"), &PROGRAMS, python)?;
-    on_new_cluster("readme", &["--one-node"], |cluster| {
-        cluster.load(&archives)?;
-        run_suite(cluster, &suite("kube", "test(/^readme::/)", report)?, python)
-    })
+/// Follows the README on a new cluster of one node. Then it runs the other tests of the extended tier there.
+pub(crate) fn on_one_node(target: Target, python: &Path, reports: [&Path; 2]) -> Result<()> {
+    let readme = suite("kube", "test(/^readme::/)", reports[0])?;
+    let extended = tier::ignored_for(Tier::Extended.command())?;
+    let mut others = suite("kube", &format!("{extended} - {ON_OTHER_CLUSTERS}"), reports[1])?;
+    others.envs(target.variable());
+    with_images("readme", &["--one-node"], python, &[readme, others])
 }
 
 /// Upgrades the chart from the last release under writes. Then it runs each SDK in a pod.
 pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()> {
-    linted::build()?;
+    test_build::build()?;
     let [.., commit] = upgrade::RELEASES;
     let release = upgrade::release_for_kubernetes(commit)?;
     let out = workspace_root().join("target/images").join(RELEASED);
@@ -98,18 +96,18 @@ pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()>
     upgrade.env("STATOR_RELEASED_IMAGES", out);
     let mut sdks = suite("kube", "test(/^sdks::/)", reports[1])?;
     sdks.env("STATOR_SDKS", sdks::build_for_pods()?);
-    in_three_zones("shipped", python, &[upgrade, sdks])
+    with_images("shipped", &[], python, &[upgrade, sdks])
 }
 
 /// Runs the suites one after another on a new cluster called `name`. The cluster gets a backup store and all images.
-fn in_three_zones(name: &str, python: &Path, suites: &[Command]) -> Result<()> {
-    linted::build()?;
+fn with_images(name: &str, flags: &[&str], python: &Path, suites: &[Command]) -> Result<()> {
+    test_build::build()?;
     let mut archives = pack(name, env!("CARGO_PKG_VERSION"), &PROGRAMS, python)?;
     // For a rolling update: the same program in an image with another name.
     archives.extend(pack(name, NEXT, &["storage-node"], python)?);
     archives.extend(pack(name, "example", &["session-app"], python)?);
     archives.extend(pack(name, "test", &["s3-server"], python)?);
-    on_new_cluster(name, &[], |cluster| {
+    on_new_cluster(name, flags, |cluster| {
         cluster.load(&archives)?;
         let manifest = workspace_root().join("tests/tests/kube/s3.yaml");
         process::run(cluster.exec("kubectl").args(["apply", "--filename"]).arg(manifest))?;

@@ -2,12 +2,13 @@
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::process::{self, build, cache_directory, on_path, program_path};
+use crate::process::{self, cache_directory, on_path, program_path};
+use crate::program_build::build;
 use crate::{images, setup};
 
 /// The name of the program.
@@ -37,13 +38,10 @@ pub(crate) fn program(profile: &str) -> Command {
 pub(crate) fn check_machine() -> Result<()> {
     images::check_host()?;
     let has_micromamba = on_path("micromamba");
-    let mut docker = Command::new("docker");
-    docker.arg("info").stdout(Stdio::null()).stderr(Stdio::null());
     ensure!(
         (has_micromamba && setup::is_root())
-            || docker.status().is_ok_and(|status| status.success()),
-        "kind needs a running Docker, or else root and micromamba to start a Docker of its own; \
-         `cargo xtask test --only build,rust,conformance,conformance-cluster,dax-clients,tools` runs the tests that need no cluster"
+            || process::succeeds(Command::new("docker").arg("info")),
+        "kind needs a running Docker, or else root and micromamba to start a Docker of its own"
     );
     if has_micromamba { Ok(()) } else { process::require(&["kind", "kubectl", "helm"]) }
 }

@@ -10,6 +10,7 @@
     reason = "a command-line tool prints to its terminal"
 )]
 
+mod aws_settings;
 mod bench;
 mod conda;
 mod dax_clients;
@@ -18,13 +19,13 @@ mod dependency_cache;
 mod fuzz;
 mod images;
 mod kubernetes;
-mod linted;
 mod local_kubernetes;
 mod named_tests;
 mod nextest;
 mod package;
 mod pair;
 mod process;
+mod program_build;
 mod promotions;
 mod python;
 mod reliability;
@@ -33,6 +34,9 @@ mod setup;
 mod soak;
 mod soak_store;
 mod test;
+mod test_build;
+mod test_sources;
+mod tier;
 mod tools;
 mod upgrade;
 
@@ -51,7 +55,7 @@ struct Arguments {
 enum Command {
     /// Run one or three storage nodes and a cache on this machine, with the table of examples/orders.yaml.
     Demo(demo::Options),
-    /// Install what the tests need, run them, and print how long each phase took. `--long` runs the long tests.
+    /// Run the tests that need only Rust, a C compiler and Python. `--extended` and `--long` run the other two tiers.
     Test(test::Options),
     /// Run the Rust tests whose name contains a text. Builds only the programs that have them.
     T(named_tests::Options),
@@ -84,8 +88,12 @@ enum Command {
     Upgrade(upgrade::Options),
 }
 
-fn main() -> ExitCode {
-    let result = match Arguments::parse().command {
+fn run(command: Command) -> anyhow::Result<()> {
+    // These commands may reach the caller's own cluster or registry, whose login can depend on AWS.
+    if !matches!(command, Command::Demo(_) | Command::Publish(_) | Command::LocalKubernetes(_)) {
+        aws_settings::restart_without()?;
+    }
+    match command {
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
         Command::T(options) => named_tests::run(&options),
@@ -102,8 +110,11 @@ fn main() -> ExitCode {
         Command::Promotions(options) => promotions::run(&options),
         Command::Sdks(options) => sdks::run(&options),
         Command::Upgrade(options) => upgrade::run(&options),
-    };
-    match result {
+    }
+}
+
+fn main() -> ExitCode {
+    match run(Arguments::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");

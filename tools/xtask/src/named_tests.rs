@@ -1,15 +1,13 @@
 //! `cargo xtask t NAME`: runs the Rust tests whose name contains a text, and builds only the programs that have them.
 //!
-//! The build has the compiler, the profile and the features of `cargo xtask test`, so each reuses the artefacts of the other.
-
-mod sources;
+//! The build has the profile and the features of `cargo xtask test`, so each reuses the artefacts of the other.
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 
-use self::sources::TestProgram;
 use crate::process::{self, workspace_root};
-use crate::{dependency_cache, linted, nextest};
+use crate::test_sources::{self, TestProgram};
+use crate::{dependency_cache, kubernetes, nextest, test_build, tier};
 
 /// Flags of `cargo xtask t`.
 #[derive(Args)]
@@ -25,7 +23,7 @@ pub(crate) struct Options {
     nextest: Vec<String>,
 }
 
-/// Runs the matching tests of both test runs. Fails if a test fails, or if none matches.
+/// Runs the matching tests of all tiers. Fails if a test fails, or if none matches.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let name = options.name.as_deref().unwrap_or_default();
     let root = workspace_root().canonicalize()?;
@@ -34,7 +32,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Some(folder) => folder.canonicalize()?,
         None => root.clone(),
     };
-    let programs = sources::find(&root, &folder, name)?;
+    let programs = test_sources::find(&root, &folder, name)?;
     ensure!(
         !programs.is_empty(),
         "{} has no Rust test{}; docs/internals/testing.md says how to select Python tests",
@@ -42,18 +40,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         if name.is_empty() { String::new() } else { format!(" with {name:?} in its name") }
     );
     dependency_cache::restore("dev", &process::target_directory())?;
+    let by_hand = tier::ignored_for(tier::BY_HAND)?;
     let mut failed = Vec::new();
     for (program, modules) in &programs {
         println!("==> {program}");
         let started = started_programs(program);
         if !started.is_empty() {
-            linted::build_programs(started)?;
+            test_build::build_programs(started)?;
         }
         let mut tests = nextest::of_package(&program.package)?;
-        tests.args(program.cargo_flags()).args(["--ignore-default-filter", "--status-level=pass"]);
-        if options.folder.is_some() {
-            tests.arg(format!("--filterset=test(/^({})/)", modules.join("|")));
-        }
+        tests.args(program.cargo_flags()).args(["--run-ignored=all", "--status-level=pass"]);
+        let modules = if options.folder.is_some() { modules.join("|") } else { String::new() };
+        tests
+            .arg(format!("--filterset=test(/^({modules})/) - ({by_hand} | {})", kubernetes::TESTS));
         tests.args(&options.name).args(&options.nextest);
         if process::run(&mut tests).is_err() {
             failed.push(program.to_string());
@@ -67,7 +66,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn started_programs(program: &TestProgram) -> &'static [&'static str] {
     match (program.package.as_str(), program.integration.as_deref()) {
         ("stator-tests", Some("cluster")) => &["storage-node", "dax-proxy"],
-        ("stator-storage-node", Some(_)) => &["s3-server"],
         _ => &[],
     }
 }

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::process::{AS_IN_TESTS, workspace_root};
-use crate::{conda, linted};
+use crate::conda;
+use crate::process::workspace_root;
 
 const VERSION: &str = "0.9.132";
 
@@ -40,9 +40,6 @@ pub(crate) fn of_package(package: &str) -> Result<Command> {
 
 fn run() -> Result<Command> {
     let mut command = Command::new(program()?);
-    command.current_dir(workspace_root()).envs(linted::variables()?);
-    command
-        .args(["nextest", "run", "--locked", "--features", AS_IN_TESTS])
-        .args(linted::optimised());
+    command.current_dir(workspace_root()).args(["nextest", "run", "--locked"]);
     Ok(command)
 }

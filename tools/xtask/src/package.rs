@@ -16,9 +16,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 
-use crate::process::{self, build, build_command, on_path, profile_folder, target_directory};
+use crate::process::{self, on_path, profile_folder, target_directory};
+use crate::program_build::{build, build_command};
 use crate::{images, setup};
 
 use files::Scratch;
@@ -32,8 +34,8 @@ const MANUALS: &str = "manuals";
 /// Flags of `cargo xtask package`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Build profile of the programs. Packages of dev programs are for tests: they are large and not compressed.
-    #[arg(long, default_value = "release", value_parser = ["dev", "release"])]
+    /// Build profile of the programs: dist makes the fastest, and release builds sooner. Packages of dev programs are for tests: they are large and not compressed.
+    #[arg(long, default_value = "dist", default_value_if("try_install", ArgPredicate::IsPresent, "release"), value_parser = ["dev", "release", "dist"])]
     profile: String,
     /// The platform, such as aarch64-unknown-linux-gnu or aarch64-apple-darwin (default: that of this machine).
     #[arg(long, value_name = "TRIPLE")]
@@ -183,10 +185,10 @@ impl<'a> Job<'a> {
     /// Writes all parts into `made`.
     fn make(&self, scratch: &Path, made: &Path) -> Result<()> {
         files::create_folder(made)?;
-        let is_release = self.options.profile == "release";
+        let is_release = self.options.profile != "dev";
         let (stripped, common) = (scratch.join("programs"), scratch.join("common"));
         if self.needs_programs() {
-            programs::strip(&self.built(), &stripped, &self.platform, is_release)?;
+            programs::strip(&self.built(), &stripped, &self.platform)?;
         }
         if self.makes(&[Part::Archive, Part::Deb]) {
             files::lay_out_common(&stripped, &common)?;

@@ -1,34 +1,19 @@
-//! Runs a storage node and a cache in front of it on this machine, at their usual ports.
+//! Runs a storage node and a cache in front of it on this machine, on free ports.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
+use crate::aws_settings;
 use crate::process::{OwnedChild, program_path};
 
-/// DynamoDB API of the storage node.
-pub(crate) const NODE: &str = "127.0.0.1:8000";
-/// Ops port of the storage node.
-pub(crate) const NODE_OPS: &str = "127.0.0.1:9090";
-/// Clients of the cache.
-pub(crate) const CACHE: &str = "127.0.0.1:8111";
-/// Clients of the cache under TLS, if it has a certificate.
-pub(crate) const CACHE_TLS: &str = "127.0.0.1:9111";
-/// Ops port of the cache.
-pub(crate) const CACHE_OPS: &str = "127.0.0.1:9091";
-/// Where other cache nodes reach the cache.
-pub(crate) const CACHE_PEERS: &str = "127.0.0.1:8112";
-/// The nodes of a cache cluster: name, and the addresses for clients, for the ops port and for other nodes. A single cache node is
-/// the first of them.
-const CACHE_NODES: [[&str; 4]; 3] = [
-    ["one", CACHE, CACHE_OPS, CACHE_PEERS],
-    ["two", "127.0.0.1:8121", "127.0.0.1:9092", "127.0.0.1:8122"],
-    ["three", "127.0.0.1:8131", "127.0.0.1:9093", "127.0.0.1:8132"],
-];
+/// The ports that all test suites choose from. They are below those of outgoing connections.
+const PORTS: Range<u16> = 15_000..30_000;
 const START_LIMIT: Duration = Duration::from_secs(20);
 
 /// The form of the cache.
@@ -36,85 +21,73 @@ const START_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct Cache<'a> {
     /// Three nodes instead of one. The first is the primary.
     pub(crate) cluster: bool,
-    /// Folder with a certificate. With it the first node also serves at [`CACHE_TLS`].
+    /// Folder with a certificate. With it the first node also serves TLS.
     pub(crate) certificate: Option<&'a Path>,
 }
 
-impl Cache<'_> {
-    fn nodes(self) -> &'static [[&'static str; 4]] {
-        match self.cluster {
-            true => &CACHE_NODES,
-            false => CACHE_NODES.split_at(1).0,
-        }
-    }
-
-    /// The command that runs one of its nodes.
-    fn command(self, data: &Path, profile: &str, node: [&str; 4]) -> Command {
-        let [name, listen, ops, peers] = node;
-        let mut command = Command::new(program_path(profile, "dax-proxy"));
-        command
-            .arg("dev")
-            .args(["--upstream", &format!("http://{NODE}"), "--listen", listen])
-            .args(["--ops-listen", ops, "--peer-listen", peers])
-            .arg("--data-dir")
-            .arg(match self.cluster {
-                true => data.join(format!("cache-{name}")),
-                false => data.join("cache"),
-            });
-        if self.cluster {
-            let all = CACHE_NODES.map(|[name, _, _, peers]| format!("{name}={peers}"));
-            command.args(["--peers", &all.join(","), "--node-name", name]).arg("--insecure-peers");
-        }
-        if let Some(folder) = self.certificate.filter(|_| listen == CACHE) {
-            command.args(["--tls-listen", CACHE_TLS, "--tls-dir"]).arg(folder);
-        }
-        command
-    }
+/// Where clients reach the programs. Each is `host:port`.
+pub(crate) struct Endpoints {
+    pub(crate) node: String,
+    /// The first cache node.
+    pub(crate) cache: String,
+    /// The same under TLS, if it has a certificate.
+    pub(crate) cache_tls: String,
 }
 
-/// Refuses to start beside something else that uses one of the usual ports.
-pub(crate) fn ports_are_free() -> Result<()> {
-    are_free(&[
-        (NODE, "storage-node"),
-        (NODE_OPS, "storage-node's metrics"),
-        (CACHE, "dax-proxy"),
-        (CACHE_OPS, "dax-proxy's metrics"),
-        (CACHE_PEERS, "dax-proxy's peers"),
-    ])
-}
+/// Reserves TCP ports by holding the UDP ports with the same numbers, as the suites do that run beside this process.
+#[derive(Default)]
+struct Reservations(Vec<UdpSocket>);
 
-/// Refuses addresses that something else listens on. Each comes with its purpose.
-pub(crate) fn are_free(ports: &[(&str, &str)]) -> Result<()> {
-    let busy: Vec<_> = ports
-        .iter()
-        .filter(|(address, _)| TcpListener::bind(address).is_err())
-        .map(|(address, purpose)| format!("{address} ({purpose})"))
-        .collect();
-    ensure!(
-        busy.is_empty(),
-        "cannot listen on {}: another program already does\n\
-         a killed `cargo xtask` leaves its storage-node and dax-proxy running; `lsof -i :PORT` shows the process",
-        busy.join(", ")
-    );
-    Ok(())
+impl Reservations {
+    fn address(&mut self) -> Result<String> {
+        for address in PORTS.map(|port| format!("127.0.0.1:{port}")) {
+            if let Ok(reservation) = UdpSocket::bind(&address)
+                && TcpListener::bind(&address).is_ok()
+            {
+                self.0.push(reservation);
+                return Ok(address);
+            }
+        }
+        bail!("no port in {PORTS:?} is free")
+    }
 }
 
 /// Starts both, with their data below `data`, and waits until all are ready. The cache is the last in the list.
-fn start(data: &Path, profile: &str, cache: Cache<'_>) -> Result<Vec<OwnedChild>> {
-    let mut children = vec![OwnedChild::start(
-        "storage-node",
-        Command::new(program_path(profile, "storage-node"))
-            .arg("dev")
-            .args(["--listen", NODE, "--ops-listen", NODE_OPS])
-            .arg("--data-dir")
-            .arg(data.join("node")),
-    )?];
-    wait_until_ready(NODE_OPS, &mut children)?;
-    for node in cache.nodes() {
-        let mut command = cache.command(data, profile, *node);
+fn start(
+    data: &Path,
+    cache: Cache<'_>,
+    endpoints: &Endpoints,
+    ports: &mut Reservations,
+) -> Result<Vec<OwnedChild>> {
+    let dev = |program, name: &str, listen: &str, ops: &str| {
+        let mut command = Command::new(program_path("dev", program));
+        command
+            .args(["dev", "--listen", listen, "--ops-listen", ops, "--data-dir"])
+            .arg(data.join(name));
+        command
+    };
+    let ops = ports.address()?;
+    let mut node = dev("storage-node", "node", &endpoints.node, &ops);
+    let mut children = vec![OwnedChild::start("storage-node", &mut node)?];
+    wait_until_ready(&ops, &mut children)?;
+
+    let names: &[&str] = if cache.cluster { &["one", "two", "three"] } else { &["one"] };
+    let nodes = names.iter().map(|name| Ok((*name, ports.address()?, ports.address()?)));
+    let nodes = nodes.collect::<Result<Vec<_>>>()?;
+    let all: Vec<_> = nodes.iter().map(|(name, _, peers)| format!("{name}={peers}")).collect();
+    for (number, (name, ops, peers)) in nodes.iter().enumerate() {
+        let listen = if number == 0 { endpoints.cache.clone() } else { ports.address()? };
+        let mut command = dev("dax-proxy", name, &listen, ops);
+        command.args(["--upstream", &format!("http://{}", endpoints.node), "--peer-listen", peers]);
+        if cache.cluster {
+            command.args(["--peers", &all.join(","), "--node-name", name, "--insecure-peers"]);
+        }
+        if let Some(folder) = cache.certificate.filter(|_| number == 0) {
+            command.args(["--tls-listen", &endpoints.cache_tls, "--tls-dir"]).arg(folder);
+        }
         children.push(OwnedChild::start("dax-proxy", &mut command)?);
     }
-    for [_, _, ops, _] in cache.nodes() {
+    for (_, ops, _) in &nodes {
         wait_until_ready(ops, &mut children)?;
     }
     Ok(children)
@@ -122,20 +95,17 @@ fn start(data: &Path, profile: &str, cache: Cache<'_>) -> Result<Vec<OwnedChild>
 
 /// Starts a storage node and a cache with temporary data, calls `run`, and stops them. It fails, too, if one of the programs has
 /// ended before that.
-pub(crate) fn with_temporary(profile: &str, run: impl FnOnce() -> Result<()>) -> Result<()> {
-    with_temporary_cache(profile, Cache::default(), run)
-}
-
-/// As [`with_temporary`], with the given form of cache.
-pub(crate) fn with_temporary_cache(
-    profile: &str,
+pub(crate) fn with_temporary(
     cache: Cache<'_>,
-    run: impl FnOnce() -> Result<()>,
+    run: impl FnOnce(&Endpoints) -> Result<()>,
 ) -> Result<()> {
+    let mut ports = Reservations::default();
+    let endpoints =
+        Endpoints { node: ports.address()?, cache: ports.address()?, cache_tls: ports.address()? };
     let data = std::env::temp_dir().join(format!("stator-{}", std::process::id()));
     std::fs::create_dir_all(&data).context("no temporary folder")?;
-    let outcome = start(&data, profile, cache).and_then(|mut children| {
-        let outcome = run();
+    let outcome = start(&data, cache, &endpoints, &mut ports).and_then(|mut children| {
+        let outcome = run(&endpoints);
         let alive = children.iter_mut().try_for_each(OwnedChild::check_running);
         // The cache stops first, so that it can finish its requests to the storage node.
         while let Some(child) = children.pop() {
@@ -188,14 +158,8 @@ pub(crate) fn client_environment(address: &str) -> [(&'static str, String); 5] {
 /// A command that knows the local key and `endpoint`, and nothing of the user's own AWS account or proxy.
 pub(crate) fn local_command(program: &Path, endpoint: &str) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars_os() {
-        if name.as_encoded_bytes().starts_with(b"AWS_") {
-            command.env_remove(name);
-        }
-    }
-    command
+    aws_settings::hide_from(&mut command)
         .envs(client_environment(endpoint))
-        .env("AWS_CONFIG_FILE", "/dev/null")
         .env("no_proxy", "127.0.0.1");
     command
 }

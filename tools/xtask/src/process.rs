@@ -95,53 +95,18 @@ pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     String::from_utf8(output.stdout).with_context(|| format!("{shown} printed no text"))
 }
 
-/// Gives each crate the features that it has in the tests.
-pub(crate) const AS_IN_TESTS: &str = "stator-features/as-in-tests";
+/// Runs all commands, also after a failure. Returns the first error.
+pub(crate) fn run_all<const N: usize>(commands: [&mut Command; N]) -> Result<()> {
+    commands.map(run).into_iter().collect()
+}
+
+/// Whether a command starts and ends without an error. Its output is discarded.
+pub(crate) fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
+}
 
 /// The programs that a user runs.
 pub(crate) const PROGRAMS: [&str; 3] = ["storage-node", "dax-proxy", "operator"];
-
-/// Builds these programs of the workspace, and nothing that they do not need.
-pub(crate) fn build(profile: &str, programs: &[&str]) -> Result<()> {
-    run(&mut build_command(profile, programs))
-}
-
-/// Announces a build, and returns its command.
-pub(crate) fn build_command(profile: &str, programs: &[&str]) -> Command {
-    let minutes = match profile {
-        "release" => "with optimisation of the whole program, which takes 20 minutes",
-        _ => "the first time takes minutes",
-    };
-    println!("building {} ({profile} profile: {minutes} on two cores)", programs.join(", "));
-    let mut command = cargo(&["build", "--locked", "--profile", profile]);
-    if profile == "demo" && std::env::var_os("CFLAGS").is_none() {
-        // Without optimisation, the C compiler spends much of its time on warnings, which cargo hides for dependencies.
-        command.env("CFLAGS", "-w");
-    }
-    if profile == "demo" {
-        // The profile inherits these from the release profile, and cargo has no other way to undo that.
-        let unoptimised = |package| format!("--config=profile.demo.package.{package}.opt-level=0");
-        command.args(with_own_level().map(unoptimised));
-    }
-    if profile == "dev" {
-        // The dependencies get the features that they have in the tests, so each is compiled once for both.
-        command.args(["--workspace", "--features", AS_IN_TESTS]);
-    } else if programs.iter().all(|program| PROGRAMS.contains(program)) {
-        // The dependencies get only the features that these programs need.
-        command.args(programs.iter().map(|program| format!("--package=stator-{program}")));
-    } else {
-        // That package would switch the test doubles of `kit` on.
-        command.args(["--workspace", "--exclude=stator-storage-node-frozen"]);
-    }
-    command.args(programs.iter().map(|program| format!("--bin={program}")));
-    command
-}
-
-/// Returns the packages whose optimisation level the release profile overrides.
-fn with_own_level() -> impl Iterator<Item = &'static str> {
-    let manifest = include_str!("../../../Cargo.toml");
-    manifest.lines().filter_map(|line| Some(line.split_once(".opt-level = ")?.0))
-}
 
 /// The folder of all that cargo builds.
 pub(crate) fn target_directory() -> PathBuf {

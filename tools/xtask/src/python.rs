@@ -5,8 +5,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::linted;
-use crate::process::{cached, fingerprint, on_path, program_path, run, workspace_root};
+use crate::process::{cached, fingerprint, on_path, path_with, program_path, run, workspace_root};
+use crate::test_build;
 
 /// Requirements of the tests, with the AWS CLI and the DAX client for Python.
 pub(crate) const TESTS: &str = "tests/requirements.txt";
@@ -36,7 +36,7 @@ pub(crate) fn environment(requirements: &str) -> Result<PathBuf> {
 /// Builds the nodes, and returns a command that runs a Python program of `tests`, which starts them.
 pub(crate) fn with_nodes(program: &str) -> Result<Command> {
     let bin = environment(TESTS)?;
-    linted::build_programs(&["storage-node", "dax-proxy"])?;
+    test_build::build_programs(&["storage-node", "dax-proxy"])?;
     let mut command = Command::new(bin.join("python"));
     command
         .arg(workspace_root().join("tests").join(program))
@@ -46,11 +46,14 @@ pub(crate) fn with_nodes(program: &str) -> Result<Command> {
 }
 
 /// A command that runs the tests in a folder of `tests`, with the programs that were built for development.
-pub(crate) fn pytest(bin: &Path, folder: &str) -> Command {
+/// It writes a JUnit report to `report`.
+pub(crate) fn pytest(folder: &str, report: &Path) -> Result<Command> {
+    let bin = environment(TESTS)?;
     let mut command = Command::new(bin.join("python"));
     command
         .current_dir(workspace_root().join("tests").join(folder))
-        .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
+        .args(["-m", "pytest", "-q", "-p", "no:cacheprovider", "--junit-xml"])
+        .arg(report)
         // Twenty failures usually have one cause, and each further test may wait for a timeout.
         .arg("--maxfail=20")
         // The volumes of all tests together take over 10 GB.
@@ -58,8 +61,11 @@ pub(crate) fn pytest(bin: &Path, folder: &str) -> Command {
         .env("STATOR_STORAGE_NODE", program_path("dev", "storage-node"))
         .env("STATOR_DAX_PROXY", program_path("dev", "dax-proxy"))
         .env("STATOR_CLI", program_path("dev", "stator"))
-        .env("STATOR_S3_SERVER", program_path("dev", "s3-server"));
-    command
+        .env("STATOR_S3_SERVER", program_path("dev", "s3-server"))
+        .env("STATOR_OPERATOR", program_path("dev", "operator"))
+        .env("STATOR_XTASK", program_path("dev", "xtask"))
+        .env("PATH", path_with(&bin)?);
+    Ok(command)
 }
 
 fn install(bin: &Path, requirements: &Path) -> Result<()> {

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::process::{program_path, run as run_command};
-use crate::{kubernetes, linted, local_kubernetes, python, setup, upgrade};
+use crate::{kubernetes, local_kubernetes, python, setup, test_build, upgrade};
 
 /// Flags of `cargo xtask reliability`.
 #[derive(Args)]
@@ -44,7 +44,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return kubernetes::long_run(&python, &variables);
     }
     let release = options.from.as_deref().map(upgrade::release).transpose()?;
-    linted::build()?;
+    test_build::build()?;
     let mut command = Command::new(program_path("dev", "reliability"));
     command.args(["--minutes", &minutes, "--seed", &seed, "--python"]).arg(python);
     if let Some(release) = release {

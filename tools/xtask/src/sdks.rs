@@ -9,12 +9,12 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::linted;
-use crate::pair::{CACHE, NODE, client_environment, ports_are_free, with_temporary};
+use crate::pair::{Cache, client_environment, with_temporary};
 use crate::process::{
     cache_directory, cargo, on_path, require, run as run_command, workspace_root,
 };
 use crate::python;
+use crate::test_build;
 
 /// Flags of `cargo xtask sdks`.
 #[derive(Args, Default)]
@@ -56,19 +56,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             "{tool} is missing, which builds the {sdk:?} program; choose other SDKs with --only"
         );
     }
-    ports_are_free()?;
     let cache = cache_directory()?.join("sdks");
     let mut programs = Vec::new();
     for sdk in chosen {
         println!("==> building the {sdk:?} program");
         programs.push((sdk, sdk.build(&cache)?));
     }
-    linted::build_programs(&["storage-node", "dax-proxy"])?;
-    with_temporary("dev", || {
-        for endpoint in [NODE, CACHE] {
+    test_build::build_programs(&["storage-node", "dax-proxy"])?;
+    with_temporary(Cache::default(), |at| {
+        for endpoint in [&at.node, &at.cache] {
             println!("==> against http://{endpoint}");
             for (sdk, program) in &mut programs {
-                if endpoint == NODE || sdk.goes_through_a_cache() {
+                if *endpoint == at.node || sdk.goes_through_a_cache() {
                     run_command(program.envs(client_environment(endpoint)))?;
                 }
             }

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
-use crate::process::{lock, on_path, run};
+use crate::process::{lock, on_path, run, succeeds};
 
 /// A tool that the machine must have, and its Debian packages.
 pub(crate) struct Needed {
@@ -16,22 +16,17 @@ pub(crate) struct Needed {
 }
 
 /// The tools that build the workspace and run the AWS clients.
-const TO_BUILD: [Needed; 4] = [
+const TO_BUILD: [Needed; 3] = [
     Needed { what: "a C compiler (cc)", package: "gcc libc6-dev", found: || on_path("cc") },
     Needed {
-        what: "cmake and make",
-        package: "cmake make",
-        found: || on_path("cmake") && on_path("make"),
+        what: "python3, in version 3.10 or newer",
+        package: "python3",
+        found: || python_runs("import sys; sys.exit(sys.version_info < (3, 10))"),
     },
-    Needed { what: "python3", package: "python3", found: || on_path("python3") },
     Needed {
         what: "python3's venv and ensurepip",
         package: "python3-venv",
-        found: || {
-            let mut python = Command::new("python3");
-            python.args(["-c", "import ensurepip, venv"]);
-            python.output().is_ok_and(|output| output.status.success())
-        },
+        found: || python_runs("import ensurepip, venv"),
     },
 ];
 
@@ -46,6 +41,23 @@ pub(crate) fn build_tools() -> Result<()> {
     packages(&TO_BUILD)
 }
 
+fn python_runs(script: &str) -> bool {
+    succeeds(Command::new("python3").args(["-c", script]))
+}
+
+/// Fails if a tool is missing, and [`packages`] could not install it.
+pub(crate) fn check(needed: &[Needed]) -> Result<()> {
+    let missing = needed.iter().filter(|needed| !(needed.found)());
+    let (names, packages): (Vec<_>, Vec<_>) = missing.map(|tool| (tool.what, tool.package)).unzip();
+    ensure!(
+        names.is_empty() || (on_path("apt-get") && is_root()),
+        "missing: {}; on Debian: apt-get install {}",
+        names.join(", "),
+        packages.join(" ")
+    );
+    Ok(())
+}
+
 /// Installs the tools that are missing.
 pub(crate) fn packages(needed: &[Needed]) -> Result<()> {
     // Phases that run side by side would fail at the lock of apt.
@@ -56,10 +68,7 @@ pub(crate) fn packages(needed: &[Needed]) -> Result<()> {
         return Ok(());
     }
     let packages = packages.join(" ");
-    let named: Vec<_> = missing().map(|needed| needed.what).collect();
-    if !(on_path("apt-get") && is_root()) {
-        bail!("missing: {}; on Debian: apt-get install {packages}", named.join(", "));
-    }
+    check(needed)?;
     println!("installing {packages}");
     run(Command::new("apt-get").args(["update", "-qq"]))?;
     run(Command::new("apt-get")

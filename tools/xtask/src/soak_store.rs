@@ -6,8 +6,8 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 
-use crate::linted;
 use crate::process::{program_path, run as run_command};
+use crate::test_build;
 
 #[derive(Args)]
 #[command(disable_help_flag = true)]
@@ -19,6 +19,6 @@ pub(crate) struct Options {
 
 /// Fails when disk, memory or another figure kept growing, or when an item differs from its last acknowledged write.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    linted::build_programs(&["storage-node", "store-soak"])?;
+    test_build::build_programs(&["storage-node", "store-soak"])?;
     run_command(Command::new(program_path("dev", "store-soak")).args(&options.arguments))
 }

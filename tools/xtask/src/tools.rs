@@ -4,14 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::package::publish;
-use crate::process::{on_path, output_of, path_with, program_path, run, workspace_root};
+use crate::process::{on_path, output_of, require, run, workspace_root};
 use crate::setup::{self, Needed};
 use crate::{conda, local_kubernetes, python};
 
-const NEEDED: [Needed; 8] = [
+const NEEDED: [Needed; 7] = [
     Needed {
         what: "Chromium",
         package: "chromium fonts-dejavu-core",
@@ -24,9 +24,13 @@ const NEEDED: [Needed; 8] = [
     },
     Needed { what: "man", package: "man-db", found: || on_path("man") },
     Needed { what: "systemd-analyze", package: "systemd", found: || on_path("systemd-analyze") },
-    Needed { what: "ShellCheck", package: "shellcheck", found: || on_path("shellcheck") },
     Needed { what: "ip", package: "iproute2", found: || on_path("ip") },
     Needed { what: "libfaketime", package: "faketime", found: || on_path("faketime") },
+    setup::NODE_JS,
+];
+
+pub(crate) const LINTERS: [Needed; 2] = [
+    Needed { what: "ShellCheck", package: "shellcheck", found: || on_path("shellcheck") },
     setup::NODE_JS,
 ];
 
@@ -62,12 +66,21 @@ const SCRIPTS: [&str; 11] = [
     "tests/kind/node/usr/local/bin/prepare-kubelet",
     "tests/kind/node/usr/local/bin/start-node",
     "tests/kind/pods/etcd",
-    "tools/xtask/compiler",
+    ".ci/run",
     "tools/packaging/set-up",
     "tools/packaging/debian/postinst",
     "tools/packaging/debian/prerm",
     "tools/packaging/debian/postrm",
 ];
+
+/// Checks for all that the tests need, and that [`install`] cannot provide.
+pub(crate) fn check() -> Vec<Result<()>> {
+    let mut checks = vec![setup::check(&NEEDED)];
+    if !on_path("micromamba") {
+        checks.push(require(&["go", "helm"]).context("without micromamba"));
+    }
+    checks
+}
 
 pub(crate) fn install() -> Result<()> {
     setup::packages(&NEEDED)?;
@@ -82,14 +95,8 @@ fn actionlint() -> Result<PathBuf> {
 /// A command that runs the tests, and writes a JUnit report to `report`. The programs must have been built.
 pub(crate) fn tests(report: &Path) -> Result<Command> {
     install()?;
-    let bin = python::environment(python::TESTS)?;
-    let mut command = python::pytest(&bin, "tools");
+    let mut command = python::pytest("tools", report)?;
     command
-        .arg("--junit-xml")
-        .arg(report)
-        .env("PATH", path_with(&bin)?)
-        .env("STATOR_OPERATOR", program_path("dev", "operator"))
-        .env("STATOR_XTASK", program_path("dev", "xtask"))
         .env("STATOR_ACTIONLINT", actionlint()?)
         .env("STATOR_CRANE", publish::crane()?)
         .env("STATOR_HELM", helm()?);
@@ -98,7 +105,7 @@ pub(crate) fn tests(report: &Path) -> Result<Command> {
 
 /// Lints and type-checks Python, shell scripts and the console.
 pub(crate) fn lint() -> Result<()> {
-    install()?;
+    setup::packages(&LINTERS)?;
     let (root, bin) = (workspace_root(), python::environment(python::TESTS)?);
     let ruff = || Command::new(bin.join("ruff"));
     run(ruff().args(["check", "--no-cache"]).args(PYTHON).current_dir(&root))?;
@@ -123,7 +130,6 @@ pub(crate) fn lint() -> Result<()> {
 /// Returns the pinned helm, or without micromamba the user's.
 fn helm() -> Result<PathBuf> {
     if !on_path("micromamba") {
-        ensure!(on_path("helm"), "these tests need helm, or micromamba to install it");
         return Ok("helm".into());
     }
     let folder = output_of(local_kubernetes::program("dev").arg("programs"))?;

@@ -7,10 +7,10 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::Args;
 
-use crate::linted;
 use crate::process::{
     cache_directory, cached, cargo, lock, program_path, run as run_command, workspace_root,
 };
+use crate::test_build;
 
 /// The programs that are upgraded.
 const REPLACED: [&str; 2] = ["storage-node", "dax-proxy"];
@@ -39,7 +39,7 @@ pub(crate) struct Options {
 
 /// Fails when data was lost or a request failed.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    linted::build_programs(&["storage-node", "dax-proxy", "upgrade"])?;
+    test_build::build_programs(&["storage-node", "dax-proxy", "upgrade"])?;
     let new = program_path("dev", "storage-node");
     let new = new.parent().context("a program without a folder")?;
     for commit in &options.from {
@@ -118,6 +118,11 @@ fn build_release(id: &str, programs: &[&str], source: &Path, target: &Path) -> R
         build.arg("--locked");
     }
     run_command(build.current_dir(source).env("CARGO_TARGET_DIR", target))
+}
+
+/// Checks that the clone has the commit of each release.
+pub(crate) fn check_history() -> Result<()> {
+    RELEASES.into_iter().try_for_each(|commit| commit_id(commit).map(drop))
 }
 
 fn commit_id(commit: &str) -> Result<String> {

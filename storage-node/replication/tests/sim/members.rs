@@ -168,6 +168,7 @@ fn a_group_of_one_grows_to_three_and_loses_its_first_member() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --long"]
 fn a_leader_leaves_its_group() {
     let then = |leader| {
         let mut voters = set([1, 2, 3, 4]);
@@ -178,6 +179,7 @@ fn a_leader_leaves_its_group() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --long"]
 fn a_group_of_one_moves_to_another_node() {
     check(Course { first: &[1], lost: None, then: |_| set([2]) }, |_, _| ());
 }

@@ -278,6 +278,7 @@ async fn the_newest_list_of_a_store_that_cannot_replace_files_counts() {
 
 /// `STATOR_RECOVERED_TABLES` is the number of tables.
 #[tokio::test]
+#[ignore = "cargo xtask test --long"]
 async fn the_work_of_the_store_grows_in_step_with_the_number_of_tables() {
     let count = std::env::var("STATOR_RECOVERED_TABLES").map_or(200, |text| text.parse().unwrap());
     let lost = Lost::new().await;

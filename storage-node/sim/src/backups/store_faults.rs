@@ -417,11 +417,13 @@ fn all_that_is_offered_restores_exactly() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --long"]
 fn level_2_offers_nothing_wrong_either() {
     assert_holds([11, 13, 17].into_iter());
 }
 
 #[test]
+#[ignore = "cargo xtask test --long"]
 fn a_truncated_manifest_leaves_nothing_wrong_on_offer() {
     for part in ["copy.json", "table.json", "backup.json", "groups/", "cluster.json"] {
         let found = simulate(run_event(Event::Truncated(part), 0, None));

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 
@@ -35,8 +34,7 @@ fn replace(path: &Path, bytes: &[u8]) {
 /// Replaces the file or directory `to`.
 pub(super) fn copy(from: &Path, to: &Path) {
     remove(to);
-    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]).status();
-    assert!(copied.unwrap().success());
+    crate::harness::copy_files(from, to);
     // A node recognises a copy by the creation time of this file, and would then wait for all peers. It never writes the file in place.
     if fs::remove_file(to.join("lineage")).is_ok() {
         fs::hard_link(from.join("lineage"), to.join("lineage")).unwrap();

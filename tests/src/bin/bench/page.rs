@@ -37,7 +37,7 @@ pub(crate) fn page(
     tables: &machine::Tables,
 ) -> Result<String> {
     let (rounds, seconds) = (options.rounds, options.seconds.as_secs_f64());
-    let build = if options.bin_dir.ends_with("release") { " --release" } else { "" };
+    let build = if options.bin_dir.ends_with("dist") { " --release" } else { "" };
     Ok(format!(
         "# Benchmarks\n\n\
          `cargo xtask bench{build} --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \

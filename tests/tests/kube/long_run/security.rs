@@ -25,7 +25,7 @@ async fn await_refusal(client: &Client) {
 }
 
 #[test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 fn a_sidecar_with_a_role_serves_hits() {
     let _turn = turn();
     registered();
@@ -47,7 +47,7 @@ fn a_sidecar_with_a_role_serves_hits() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn both_keys_work_during_a_rotation() {
     let _turn = turn();
     let store = endpoints::service("dynamodb", 8000);
@@ -70,7 +70,7 @@ async fn both_keys_work_during_a_rotation() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn operator_cache_and_pods_work_without_plain_text() {
     let _turn = turn();
     let namespace = Namespace::create("stator-e2e-tls", json!({}), &[]);
@@ -96,7 +96,7 @@ async fn operator_cache_and_pods_work_without_plain_text() {
 }
 
 #[tokio::test]
-#[ignore = "needs a Kubernetes cluster; cargo xtask test --long runs it"]
+#[ignore = "cargo xtask test --long"]
 async fn an_encrypted_cluster_returns_after_the_loss_of_its_namespace() {
     let _turn = turn();
     let key: String = (0..32).map(|byte| format!("{byte:02x}")).collect();

@@ -1,9 +1,15 @@
 //! Where the programs of the demo listen.
 
-use anyhow::{Result, anyhow};
+use std::net::TcpListener;
+
+use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 
-use crate::pair::{CACHE, CACHE_OPS, CACHE_PEERS, NODE, NODE_OPS, are_free};
+const NODE: &str = "127.0.0.1:8000";
+const NODE_OPS: &str = "127.0.0.1:9090";
+const CACHE: &str = "127.0.0.1:8111";
+const CACHE_OPS: &str = "127.0.0.1:9091";
+const CACHE_PEERS: &str = "127.0.0.1:8112";
 
 /// How many storage nodes run.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -91,4 +97,20 @@ impl Addresses {
             )
         })
     }
+}
+
+/// Refuses addresses that something else listens on. Each comes with its purpose.
+fn are_free(ports: &[(&str, &str)]) -> Result<()> {
+    let busy: Vec<_> = ports
+        .iter()
+        .filter(|(address, _)| TcpListener::bind(address).is_err())
+        .map(|(address, purpose)| format!("{address} ({purpose})"))
+        .collect();
+    ensure!(
+        busy.is_empty(),
+        "cannot listen on {}: another program already does\n\
+         a killed `cargo xtask` leaves its storage-node and dax-proxy running; `lsof -i :PORT` shows the process",
+        busy.join(", ")
+    );
+    Ok(())
 }

@@ -8,7 +8,8 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 
 use super::Serving;
-use crate::process::{OwnedChild, PROGRAMS, build, output_of, require, run, workspace_root};
+use crate::process::{OwnedChild, PROGRAMS, output_of, require, run, workspace_root};
+use crate::program_build::build;
 use crate::{images, local_kubernetes};
 
 const NAMESPACE: &str = "stator-demo";

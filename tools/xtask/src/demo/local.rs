@@ -10,7 +10,8 @@ use super::addresses::{Addresses, Nodes};
 use super::programs::Programs;
 use super::{Options, Serving, failure, table_name};
 use crate::pair::{client_environment, local_command};
-use crate::process::{PROGRAMS, build_command, program_path, run, workspace_root};
+use crate::process::{fingerprint, program_path, run, workspace_root};
+use crate::program_build::build_command;
 use crate::{python, setup};
 
 pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) -> Result<()> {
@@ -18,7 +19,7 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
     // Checked before the build, which takes minutes.
     addresses.check_free()?;
     let table = table_name(serving.manifest)?;
-    let python = prepare(options, &PROGRAMS)?;
+    let python = prepare(options, &["storage-node", "dax-proxy"])?;
 
     let data = options.data_dir.clone().unwrap_or_else(|| workspace_root().join(".stator/demo"));
     // One node and three have tables of their own, so that either can follow the other.
@@ -28,15 +29,19 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
     };
     println!("\nstarting {what} and a cache; their logs are in {}", folder.join("logs").display());
     let mut programs = Programs::start(&addresses, &options.profile, &folder, stop)?;
-    let apply = || apply(serving.manifest, &options.profile, &addresses);
-    apply()?;
+    let apply = || apply(serving.manifest, options, &addresses);
+    let is_orders = is_orders(serving.manifest);
+    if !is_orders {
+        apply()?;
+    }
     finish(
         "the client",
         local_command(&python, &addresses.cache)
             .arg(workspace_root().join("examples/demo.py"))
-            .args([&table, "--store", &format!("http://{}", addresses.first.api)]),
+            .args([&table, "--store", &format!("http://{}", addresses.first.api)])
+            .args(is_orders.then_some("--create")),
     )?;
-    if options.profile != "release" {
+    if matches!(options.profile.as_str(), "demo" | "dev") {
         println!("these programs are not optimised; --profile release builds the fast ones");
     }
     if options.nodes == Nodes::Three {
@@ -58,24 +63,37 @@ pub(super) fn prepare(options: &Options, programs: &[&str]) -> Result<PathBuf> {
             Some(python) => Ok(python.clone()),
             None => python::environment(python::DEMO).map(|bin| bin.join("python")),
         });
-        if !options.no_build {
-            let mut build = build_command(&options.profile, programs);
-            // Other commands use the programs of other profiles too, so those keep their Kubernetes parts.
-            if options.profile == "demo" {
-                build.arg("--no-default-features");
-            }
-            run(&mut build)?;
-        }
+        build(options, programs)?;
         python.join().map_err(|_| anyhow!("the installation of boto3 panicked"))?
     })
 }
 
+pub(super) fn build(options: &Options, programs: &[&str]) -> Result<()> {
+    if options.no_build {
+        return Ok(());
+    }
+    let mut build = build_command(&options.profile, programs);
+    // Other commands use the programs of other profiles too, so those keep their Kubernetes parts.
+    if options.profile == "demo" {
+        build.arg("--no-default-features");
+    }
+    run(&mut build)
+}
+
+/// Whether the manifest is `examples/orders.yaml` as shipped. `examples/demo.py` can create that table, which saves the
+/// build of the operator.
+fn is_orders(manifest: &Path) -> bool {
+    const ORDERS: u64 = 0xa601_4047_83e1_71ca;
+    std::fs::read_to_string(manifest).is_ok_and(|text| fingerprint(&text) == ORDERS)
+}
+
 /// Applies the manifest with the operator's own type and planner.
-fn apply(manifest: &Path, profile: &str, addresses: &Addresses) -> Result<()> {
+fn apply(manifest: &Path, options: &Options, addresses: &Addresses) -> Result<()> {
+    build(options, &["operator"])?;
     let node = &addresses.first.api;
     finish(
         "operator apply",
-        local_command(&program_path(profile, "operator"), node)
+        local_command(&program_path(&options.profile, "operator"), node)
             .args(["apply", "--endpoint", &format!("http://{node}"), "--file"])
             .arg(manifest),
     )

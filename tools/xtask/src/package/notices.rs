@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::platform::Platform;
-use super::programs::PACKAGES;
 use crate::process::{cargo, output_of};
+use crate::program_build::PACKAGES;
 
 /// Lists each crate with its licence. Then follows each text once, below the crates that have it.
 pub(super) fn third_party(platform: &Platform) -> Result<String> {

@@ -11,12 +11,6 @@ use super::files;
 use super::platform::Platform;
 use crate::process::run;
 
-const RELEASE_MEGABYTES_MAX: f64 = 40.0;
-
-/// The cargo packages that are shipped.
-pub(super) const PACKAGES: [&str; 4] =
-    ["stator-storage-node", "stator-dax-proxy", "stator-operator", "stator"];
-
 pub(super) struct Shipped {
     /// Its name in cargo's folders and in its image.
     pub(super) built: &'static str,
@@ -32,8 +26,8 @@ pub(super) const SHIPPED: [Shipped; 4] = [
     Shipped { built: "stator", installed: "stator" },
 ];
 
-/// Copies the programs without their symbols. Refuses a program of another platform, and one that is too large for a release.
-pub(super) fn strip(from: &Path, to: &Path, platform: &Platform, is_release: bool) -> Result<()> {
+/// Copies the programs without their symbols. Refuses a program of another platform.
+pub(super) fn strip(from: &Path, to: &Path, platform: &Platform) -> Result<()> {
     files::create_folder(to)?;
     for Shipped { built: name, .. } in SHIPPED {
         let (source, target) = (from.join(name), to.join(name));
@@ -44,10 +38,6 @@ pub(super) fn strip(from: &Path, to: &Path, platform: &Platform, is_release: boo
             .arg(std::path::absolute(&source)?))?;
         let size = files::megabytes(&target)?;
         println!("{name} has {size:.1} MB");
-        ensure!(
-            !is_release || size < RELEASE_MEGABYTES_MAX,
-            "{name} has {size:.1} MB without its symbols; a release program must stay below {RELEASE_MEGABYTES_MAX} MB"
-        );
     }
     Ok(())
 }

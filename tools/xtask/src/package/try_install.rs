@@ -9,9 +9,10 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use super::files::{self, Scratch};
-use super::programs::{PACKAGES, SHIPPED};
+use super::programs::SHIPPED;
 use crate::pair::{local_command, wait_until_ready};
 use crate::process::{self, OwnedChild, cargo, output_of, workspace_root};
+use crate::program_build::PACKAGES;
 use crate::{python, setup};
 
 pub(super) fn run(profile: &str, folder: &Path) -> Result<()> {

@@ -1,15 +1,17 @@
-//! The phases of `cargo xtask test --long`. Most run a test of the default run for longer, or a command of `cargo xtask` in short form.
+//! The phases of `cargo xtask test --long`. Most run a test of another tier for longer, or a command of `cargo xtask` in short form.
 
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow};
 
 use super::junit;
-use super::suites::{SLOW_ON_A_CLUSTER, pytest};
+use super::needs::note_left_out;
+use super::suites::pytest;
 use crate::process::{
-    AS_IN_TESTS, cache_directory, cached, cargo, on_path, path_with, run, target_directory,
+    cache_directory, cached, cargo, on_path, path_with, run, run_all, target_directory,
     workspace_root,
 };
+use crate::tier::{self, Tier};
 use crate::{conda, dependency_cache, kubernetes, nextest, python, sdks, setup, tools, upgrade};
 
 /// The variables that make seeded tests longer.
@@ -56,6 +58,14 @@ const STORE_TESTS: [&str; 6] = [
     "test_imports.py",
     "test_bulk_puts.py",
 ];
+/// The files of `tests/tools` that other phases than `remainder` run as a whole, with their own servers or settings.
+const IN_OTHER_PHASES: [&str; 5] = [
+    "test_key_services.py",
+    "test_migrate.py",
+    "test_migrate_rights.py",
+    "test_trigger_journal.py",
+    "test_trigger_services.py",
+];
 const MINIO: &str = "minio-server=2025.01.20.14.49.07";
 const SEAWEEDFS: &str = "seaweedfs=4.18";
 const VAULT: &str = "vault=2.0.1";
@@ -81,20 +91,26 @@ pub(super) fn doc() -> Result<()> {
     dependency_cache::restore("dev", &target)?;
     let mut doc = cargo(&["doc", "--workspace", "--locked", "--no-deps", "--lib", "--keep-going"]);
     doc.env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
-    // With the features of the test build, cargo reuses its macros and build scripts.
-    doc.args(["--features", AS_IN_TESTS]);
     run(doc.arg("--document-private-items").env("RUSTDOCFLAGS", flags))
 }
 
 pub(super) fn seeds() -> Result<()> {
     let mut tests = nextest::command(&junit::file("seeds"))?;
-    run(tests.args(["--profile=long", "--filterset", SEEDED_TESTS]).envs(SEEDS.iter().copied()))
+    run(tests
+        .args(["--profile=long", "--run-ignored=all", "--filterset", SEEDED_TESTS])
+        .envs(SEEDS.iter().copied()))
 }
 
 /// The test limits the time of one write, and a write can wait for several syncs. So no other phase may keep the disk busy.
 pub(super) fn engine() -> Result<()> {
     let mut tests = nextest::command(&junit::file("engine"))?;
-    tests.args(["--profile=long", "--no-capture", "--filterset", "test(never_stands_still)"]);
+    tests.args([
+        "--profile=long",
+        "--run-ignored=all",
+        "--no-capture",
+        "--filterset",
+        "test(never_stands_still)",
+    ]);
     // Else the kernel writes the output of the build to the disk during the test.
     run(&mut Command::new("sync"))?;
     run(tests.env("STATOR_ENGINE_WRITE_SECONDS", "60"))
@@ -103,7 +119,7 @@ pub(super) fn engine() -> Result<()> {
 pub(super) fn endurance() -> Result<()> {
     let mut tests = nextest::command(&junit::file("endurance"))?;
     run(tests
-        .args(["--profile=long", "--filterset", ENDURANCE_TESTS])
+        .args(["--profile=long", "--run-ignored=all", "--filterset", ENDURANCE_TESTS])
         .envs(ENDURANCE.iter().copied()))?;
     let mut away = pytest("dax", "api-server-away")?;
     run(away.args(["-k", "without_the_api_server"]).env("STATOR_API_AWAY_SECONDS", "60"))?;
@@ -111,20 +127,25 @@ pub(super) fn endurance() -> Result<()> {
     run(journal.arg("test_trigger_journal.py").env("STATOR_TRIGGER_KILLS", "4"))
 }
 
-/// Each selection is the complement of the default run's, so a test cannot fall between the two runs.
+/// The Rust tests are all ignored ones that nothing else runs, so that a test with a wrong mark cannot fall between the tiers.
 pub(super) fn remainder() -> Result<()> {
-    let filter = format!("not (default() | {SEEDED_TESTS} | {ENDURANCE_TESTS})");
+    let extended = tier::ignored_for(Tier::Extended.command())?;
+    let by_hand = tier::ignored_for(tier::BY_HAND)?;
+    let others = [&extended, &by_hand, kubernetes::TESTS, SEEDED_TESTS, ENDURANCE_TESTS];
     let mut rust = nextest::command(&junit::file("remainder-rust"))?;
-    rust.args(["--ignore-default-filter", "--test-threads=2", "--filterset", &filter]);
+    rust.args(["--run-ignored=only", "--test-threads=2", "--filterset"]);
+    rust.arg(format!("not ({})", others.join(" | ")));
     let mut cluster = pytest("conformance", "remainder-cluster")?;
-    cluster.arg("--cluster").args(SLOW_ON_A_CLUSTER);
+    cluster.arg("--cluster").args(Tier::Extended.pytest_flags());
     let mut tools = tools::tests(&junit::file("remainder-tools"))?;
-    let [first_release, _, third_release] = upgrade::RELEASES;
-    tools.args(["-m", "long"]).env("STATOR_FIRST_RELEASE", upgrade::release(first_release)?);
+    tools
+        .args(Tier::Long.pytest_flags())
+        .args(IN_OTHER_PHASES.map(|file| format!("--ignore={file}")));
+    let [first_release, _, third_release, ..] = upgrade::RELEASES;
+    tools.env("STATOR_FIRST_RELEASE", upgrade::release(first_release)?);
     tools.env("STATOR_THIRD_RELEASE", upgrade::release(third_release)?);
     tools.env("STATOR_CLIENTS", python::environment("tests/tools/client-requirements.txt")?);
-    // The array runs all three, also after a failure.
-    [rust, cluster, tools].map(|mut tests| run(&mut tests)).into_iter().collect()
+    run_all([&mut rust, &mut cluster, &mut tools])
 }
 
 pub(super) fn releases() -> Result<()> {
@@ -150,7 +171,7 @@ pub(super) fn soaks() -> Result<()> {
 /// A backup starts again with each new leader, and has a low priority. Beside other phases it can take more than the usual minute.
 pub(super) fn unrest() -> Result<()> {
     run(pytest("conformance", "unrest")?
-        .args(["--cluster", "--unrest"])
+        .args(["--cluster", "--unrest", "-m", "not long"])
         .env("STATOR_TEST_PATIENCE", "240"))
 }
 
@@ -158,6 +179,11 @@ pub(super) fn regions() -> Result<()> {
     run(pytest("tools", "regions")?
         .args(["test_regions.py", "-k", "after_a_cut"])
         .env("STATOR_REGION_CUT_SECONDS", "600"))
+}
+
+pub(super) fn kubernetes(target: kubernetes::Target) -> Result<()> {
+    let python = python::environment(python::TESTS)?.join("python");
+    kubernetes::end_to_end(target, &python, &junit::file("kubernetes"))
 }
 
 pub(super) fn kubernetes_soak() -> Result<()> {
@@ -185,14 +211,14 @@ pub(super) fn stores() -> Result<()> {
         stores.push(("minio", Some(conda::install(MINIO)?)));
         stores.push(("seaweedfs", Some(conda::install(SEAWEEDFS)?)));
     } else {
-        println!("MinIO and SeaweedFS are not tested: they need micromamba, for conda-forge");
+        note_left_out("stores: without micromamba, no test of MinIO and SeaweedFS")?;
     }
     for (store, programs) in stores {
         let mut tests = pytest("conformance", store)?;
         if let Some(programs) = programs {
             tests.env("PATH", path_with(&programs)?);
         }
-        run(tests.args(["--object-store", store]).args(STORE_TESTS))?;
+        run(tests.args(["--object-store", store, "-m", "not long"]).args(STORE_TESTS))?;
     }
     key_services()?;
     migrations()?;
@@ -202,7 +228,7 @@ pub(super) fn stores() -> Result<()> {
 fn migrations() -> Result<()> {
     run(pytest("tools", "migrations")?
         .args(["test_migrate.py", "test_migrate_rights.py"])
-        .env("STATOR_TEST_ALL_MIGRATIONS", "1"))
+        .env("STATOR_KILL_IN_EVERY_PHASE", "1"))
 }
 
 fn key_services() -> Result<()> {
@@ -210,14 +236,14 @@ fn key_services() -> Result<()> {
     if on_path("micromamba") {
         tests.env("STATOR_VAULT", conda::install(VAULT)?.join("vault"));
     } else {
-        println!("Vault is not tested: it needs micromamba, for conda-forge");
+        note_left_out("stores: without micromamba, no test of Vault")?;
     }
-    run(tests.arg("test_key_services.py").env("STATOR_TEST_KEY_SERVICES", "1"))
+    run(tests.arg("test_key_services.py"))
 }
 
 fn terraform() -> Result<()> {
     if !on_path("micromamba") {
-        println!("Terraform is not tested: it needs micromamba, for conda-forge");
+        note_left_out("stores: without micromamba, no test of Terraform")?;
         return Ok(());
     }
     let program = conda::install(TERRAFORM)?.join("terraform");
@@ -247,10 +273,7 @@ pub(super) fn trigger_targets() -> Result<()> {
 pub(super) fn incremental_exports() -> Result<()> {
     let test = |file: &str| {
         let mut tests = pytest("conformance", &format!("incremental-{file}"))?;
-        run(tests
-            .arg(format!("test_{file}.py"))
-            .args(["-k", "an_incremental_export"])
-            .env("STATOR_TEST_INCREMENTAL", "1"))
+        run(tests.arg(format!("test_{file}.py")).args(["-k", "an_incremental_export"]))
     };
     std::thread::scope(|scope| {
         let other = scope.spawn(|| test("partitions"));

@@ -1,35 +1,43 @@
-//! The phases of both test runs.
+//! The phases of all tiers.
 
 use anyhow::Result;
 use clap::ValueEnum;
 
-use super::{junit, long, suites};
+use super::{junit, lint, long, suites};
 use crate::{dax_clients, kubernetes, sdks};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Phase {
-    /// Check the format, then build every program and test, with clippy's warnings as errors.
-    #[value(alias = "lint")]
+    /// Build every program and test.
     Build,
     /// Fetch what the other phases need, beside the build. Without this phase, each fetches its own.
     Downloads,
     /// Install kind and its node image, and a Docker if the machine has none.
     Setup,
-    /// Unit, property, simulation and integration tests.
+    /// Plain `cargo test`: the unit, property, simulation and integration tests of the product.
     Rust,
+    /// The Rust tests in `tests` and of xtask: clusters with kills, and the repository's rules.
+    Clusters,
     /// boto3 against a storage node, directly and through the cache.
     Conformance,
-    /// boto3 against three storage nodes.
+    /// The DAX client for Python, the cache's promotion, and the command line.
+    Clients,
+    /// Extended: rustfmt, clippy, ruff, mypy, ShellCheck and the console's linters.
+    Lint,
+    /// Extended: further seeds, planted bugs, and further faults of processes and disks.
+    RustExtended,
+    /// Extended: boto3 against three storage nodes, and the slow conformance tests against one.
     ConformanceCluster,
-    /// The DAX clients for Python, JavaScript and Java.
+    /// Extended: the DAX clients for JavaScript and Java, and the cache in front of another store.
     DaxClients,
-    /// The console in Chromium, the command line, alerts in Prometheus, packages, the demo, examples and tutorials.
+    /// Extended: the console in Chromium, alerts in Prometheus, triggers, Regions, the demo, examples and tutorials.
     Tools,
-    /// The end-to-end suite, on kind with three zones.
+    /// Extended: the README's manifests and the main end-to-end tests, on kind with one node.
+    #[value(alias = "readme")]
+    Kind,
+    /// Long: the whole end-to-end suite, on kind with three zones.
     Kubernetes,
-    /// The README's commands and manifests, on kind with one node.
-    Readme,
-    /// Long: the tests that `rust`, `conformance-cluster` and `tools` leave out, unless another phase has them.
+    /// Long: the tests that are marked as long, unless another phase has them.
     Remainder,
     /// Long: licences, bans and sources of dependencies.
     Deny,
@@ -65,7 +73,7 @@ pub(super) enum Phase {
     LocalKubernetes,
     /// Long: the Dockerfile, the Compose file, an upgrade of the chart from the last release, and the SDKs in pods.
     Shipped,
-    /// Long: the reliability run on kind in short form, and the tests that `kubernetes` leaves out.
+    /// Long: the reliability run on kind in short form, and the end-to-end tests that need root.
     KubernetesSoak,
     /// Long: `cargo xtask demo` with its own build, which leaves out the Kubernetes parts.
     Demo,
@@ -76,23 +84,33 @@ impl Phase {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
-    pub(super) fn needs_a_cluster(self) -> bool {
-        use Phase::{Kubernetes, KubernetesSoak, LocalKubernetes, Readme, Setup, Shipped};
-        matches!(self, Setup | Kubernetes | Readme | LocalKubernetes | Shipped | KubernetesSoak)
+    /// Whether other phases depend on this one, which has no tests.
+    pub(super) fn is_preparation(self) -> bool {
+        matches!(self, Self::Build | Self::Downloads | Self::Setup)
     }
 
-    pub(super) fn run(self, target: kubernetes::Target) -> Result<()> {
+    pub(super) fn needs_a_cluster(self) -> bool {
+        use Phase::{Kind, Kubernetes, KubernetesSoak, LocalKubernetes, Setup, Shipped};
+        matches!(self, Setup | Kind | Kubernetes | LocalKubernetes | Shipped | KubernetesSoak)
+    }
+
+    /// `all` has every phase of the run.
+    pub(super) fn run(self, target: kubernetes::Target, all: &[Self]) -> Result<()> {
         match self {
             Self::Build => suites::build(),
-            Self::Downloads => suites::downloads(),
+            Self::Downloads => suites::downloads(all),
             Self::Setup => kubernetes::set_up(),
             Self::Rust => suites::rust(),
+            Self::Clusters => suites::clusters(),
             Self::Conformance => suites::conformance(),
+            Self::Clients => suites::clients(),
+            Self::Lint => lint::all(),
+            Self::RustExtended => suites::rust_extended(),
             Self::ConformanceCluster => suites::conformance_cluster(),
-            Self::DaxClients => suites::dax_python().and_then(|()| dax_clients::run_once()),
+            Self::DaxClients => suites::dax_clients(),
             Self::Tools => suites::tools(),
-            Self::Kubernetes => suites::kubernetes(target),
-            Self::Readme => suites::readme(),
+            Self::Kind => suites::kind(target),
+            Self::Kubernetes => long::kubernetes(target),
             Self::Remainder => long::remainder(),
             Self::Deny => long::deny(),
             Self::Doc => long::doc(),

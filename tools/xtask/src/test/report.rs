@@ -1,9 +1,11 @@
-//! What a run prints at its end: the slowest tests, the time of each phase, and how many tests passed.
+//! What a run prints at its end: the slowest tests, the time of each phase, how many tests passed, and what did not run.
 
 use std::time::{Duration, Instant};
 
 use super::junit::{Test, Verdict};
 use super::phase::Phase;
+use super::schedule;
+use crate::tier::Tier;
 
 const SLOWEST: usize = 20;
 
@@ -50,7 +52,7 @@ fn busy_time() -> Option<Duration> {
 
 pub(super) fn text(outcomes: &[Outcome], all: Times, tests: &[Test]) -> String {
     let mut lines = Vec::new();
-    let mut slowest: Vec<_> = tests.iter().collect();
+    let mut slowest: Vec<_> = tests.iter().filter(|test| test.seconds > 0.0).collect();
     slowest.sort_by(|one, other| other.seconds.total_cmp(&one.seconds));
     if !slowest.is_empty() {
         lines.push("\nthe slowest tests".to_owned());
@@ -68,6 +70,23 @@ pub(super) fn text(outcomes: &[Outcome], all: Times, tests: &[Test]) -> String {
         lines.push(format!("\n{passed} passed, {failed} failed, {skipped} skipped"));
     }
     lines.join("\n")
+}
+
+/// Names the tiers and phases that are not among those that `ran`, and then gives the `reasons`.
+pub(super) fn left_out(ran: &[Phase], reasons: &[String]) -> String {
+    let mut lines = vec!["\nleft out".to_owned()];
+    for tier in Tier::ALL {
+        let tests = schedule::phases_of(tier).into_iter().filter(|phase| !phase.is_preparation());
+        let (done, others): (Vec<_>, Vec<_>) = tests.partition(|phase| ran.contains(phase));
+        let names = others.into_iter().map(Phase::name).collect::<Vec<_>>().join(", ");
+        if done.is_empty() {
+            lines.push(format!("all of `{}`: {}", tier.command(), tier.contents()));
+        } else if !names.is_empty() {
+            lines.push(format!("of `{}`: {names}", tier.command()));
+        }
+    }
+    lines.extend_from_slice(reasons);
+    lines.join("\n  ")
 }
 
 fn row(name: &str, times: Times) -> String {

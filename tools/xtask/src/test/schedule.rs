@@ -8,30 +8,38 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
+use clap::ValueEnum as _;
 
+use super::junit;
 use super::phase::Phase::{self, *};
+use super::progress::Progress;
 use super::report::{Outcome, Times};
-use super::{disk, junit};
-use crate::linted;
+use crate::kubernetes::Target;
+use crate::test_build;
+use crate::tier::Tier;
 
 type Lane = Vec<Phase>;
 type Stage = Vec<Lane>;
 
-const PREPARATION: [&[&[Phase]]; 2] = [&[&[Build], &[Downloads]], &[&[Setup]]];
+type Plan = &'static [&'static [&'static [Phase]]];
 
-/// `Kubernetes` and `Rust` share a lane: each keeps two cores busy at times, and together they make requests time out.
-const DEFAULT: &[&[Phase]] =
-    &[&[Kubernetes, Rust], &[Tools, DaxClients], &[Conformance, ConformanceCluster, Readme]];
+const BUILD: Plan = &[&[&[Build], &[Downloads]]];
+const SETUP: Plan = &[&[&[Setup]]];
+
+const DEFAULT: Plan = &[&[&[Rust], &[Clusters, Clients], &[Conformance]]];
+/// `Kind` and `RustExtended` share a lane: each keeps two cores busy at times, and together they make requests time out.
+const EXTENDED: Plan =
+    &[&[&[Kind, RustExtended], &[Tools], &[Lint, ConformanceCluster, DaxClients]]];
 /// `Engine` needs the disk and `KubernetesSoak` both cores, so they run beside a phase that only waits. A low priority does not yield
 /// to pods, because they have control groups of their own.
 ///
-/// `Sdks` and `Soaks` share a lane, because both listen on the usual ports. `Endurance` and `Remainder` share one, because both have
+/// `Sdks` and `Soaks` share a lane, because they install the same clients. `Endurance` and `Remainder` share one, because both have
 /// tests that fill two cores. The phases that need a result of [`COMPUTING`] are last in their lanes.
 ///
 /// `Shipped` and `LocalKubernetes` have a stage of their own, for their clusters. `Demo` runs alone:
 /// its build fills both cores, and at a low priority its programs would time out.
-const LONG: [&[&[Phase]]; 4] = [
-    &[&[Engine, KubernetesSoak], &[IncrementalExports]],
+const LONG: Plan = &[
+    &[&[Engine, Kubernetes, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
@@ -44,33 +52,47 @@ const LONG: [&[&[Phase]]; 4] = [
 /// These phases have no timeouts in real time. They run with a low priority, on the processor time that the others leave.
 const COMPUTING: &[Phase] = &[Deny, Releases, RustSdk, Seeds, Doc];
 
-/// The stages of a run. If `only` names phases, they have exactly these.
-pub(super) fn select(is_long: bool, only: &[Phase]) -> Vec<Stage> {
-    let tests = match (only.is_empty(), is_long) {
-        (true, false) => vec![DEFAULT],
-        (true, true) => LONG.to_vec(),
-        (false, _) => [&[DEFAULT], &LONG[..]].concat(),
+/// Returns the phases of a tier, with their preparation.
+pub(super) fn phases_of(tier: Tier) -> Vec<Phase> {
+    let plans: &[Plan] = match tier {
+        Tier::Default => &[BUILD, DEFAULT],
+        Tier::Extended => &[BUILD, SETUP, EXTENDED],
+        Tier::Long => &[BUILD, SETUP, LONG],
     };
-    let is_chosen = |phase: &Phase| only.is_empty() || only.contains(phase);
+    plans.concat().concat().concat()
+}
+
+/// Returns the stages that have exactly these phases.
+fn stages(phases: &[Phase]) -> Vec<Stage> {
+    let is_chosen = |phase: &Phase| phases.contains(phase);
     let stage = |lanes: &[&[Phase]]| -> Stage {
         let lanes = lanes.iter().map(|lane| lane.iter().copied().filter(is_chosen).collect());
         lanes.filter(|lane: &Lane| !lane.is_empty()).collect()
     };
-    PREPARATION.into_iter().chain(tests).map(stage).filter(|stage| !stage.is_empty()).collect()
+    let all = [BUILD, SETUP, DEFAULT, EXTENDED, LONG].concat();
+    all.into_iter().map(stage).filter(|stage| !stage.is_empty()).collect()
 }
 
-/// Returns the outcome of each phase that ran.
-pub(super) fn run(stages: &[Stage]) -> Result<Vec<Outcome>> {
+/// Returns the outcome of each phase that ran. Records each in `progress` as soon as the phase ends.
+pub(super) fn run(
+    phases: &[Phase],
+    on: Target,
+    progress: Option<&Progress>,
+) -> Result<Vec<Outcome>> {
+    let on = on.to_possible_value().expect("every target has a name");
+    let mut flags = vec![format!("--on={}", on.get_name())];
+    flags.extend(phases.iter().map(|phase| format!("--only={}", phase.name())));
     let mut outcomes: Vec<Outcome> = Vec::new();
-    for stage in stages {
-        if stage.len() > 1 && stage.iter().flatten().any(|phase| phase.needs_a_cluster()) {
-            disk::check()?;
-        }
+    for stage in stages(phases) {
         let is_built = outcomes.iter().any(|outcome| outcome.phase == Build);
-        let run_lane = |lane: &Lane| -> Result<Vec<Outcome>> {
-            let is_live = |phase| stage.len() == 1 || phase == Build;
-            lane.iter().map(|phase| run_phase(*phase, is_live(*phase), is_built)).collect()
+        let run_one = |phase: &Phase| {
+            let outcome = run_phase(*phase, &flags, stage.len() == 1 || *phase == Build, is_built)?;
+            if let Some(progress) = progress {
+                progress.record(*phase, outcome.has_passed)?;
+            }
+            Ok(outcome)
         };
+        let run_lane = |lane: &Lane| -> Result<Vec<Outcome>> { lane.iter().map(run_one).collect() };
         let lanes: Vec<_> = std::thread::scope(|scope| {
             let lanes: Vec<_> = stage.iter().map(|lane| scope.spawn(|| run_lane(lane))).collect();
             lanes.into_iter().map(|lane| lane.join()).collect()
@@ -86,15 +108,14 @@ pub(super) fn run(stages: &[Stage]) -> Result<Vec<Outcome>> {
 }
 
 fn ends_the_run(outcome: &Outcome) -> bool {
-    let mut preparation = PREPARATION.into_iter().flatten().copied().flatten();
-    !outcome.has_passed && preparation.any(|phase| *phase == outcome.phase)
+    !outcome.has_passed && outcome.phase.is_preparation()
 }
 
 /// Runs its arguments, and then writes the processor time of all descendants to the file `$0`.
 const TIMED: &str = r#""$@"; status=$?; times > "$0"; exit $status"#;
 
 /// A phase that `is_live` prints as it goes. Any other one prints to a log, which is shown when the phase has ended.
-fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
+fn run_phase(phase: Phase, flags: &[String], is_live: bool, is_built: bool) -> Result<Outcome> {
     let name = phase.name();
     let file = |ending| junit::folder().join(format!("{name}.{ending}"));
     let (log, times) = (file("log"), file("times"));
@@ -107,11 +128,12 @@ fn run_phase(phase: Phase, is_live: bool, is_built: bool) -> Result<Outcome> {
     command
         .arg(junit::folder().join(junit::PROGRAM))
         .args(["test", "--phase", &name])
+        .args(flags)
         // Many containers set this variable. With it, every start of the AWS CLI or boto3 compiles their modules again.
         .env_remove("PYTHONDONTWRITEBYTECODE")
         .stdin(Stdio::null());
     if is_built {
-        command.env(linted::IS_BUILT, "1");
+        command.env(test_build::IS_BUILT, "1");
     }
     if is_live {
         println!("==> {name}");
@@ -143,24 +165,29 @@ fn time_of_children(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum as _;
-
     use super::*;
 
     #[test]
-    fn every_phase_is_in_one_run_once_and_the_preparation_in_both() {
-        let count = |is_long, phase: &Phase| {
-            select(is_long, &[]).iter().flatten().flatten().filter(|other| *other == phase).count()
-        };
-        for phase in Phase::value_variants() {
-            let runs = if [Build, Downloads, Setup].contains(phase) { 2 } else { 1 };
-            assert_eq!(count(false, phase) + count(true, phase), runs, "{phase:?}");
+    fn every_phase_with_tests_is_in_exactly_one_tier() {
+        let all = Tier::ALL.map(phases_of).concat();
+        for phase in Phase::value_variants().iter().filter(|phase| !phase.is_preparation()) {
+            assert_eq!(all.iter().filter(|other| *other == phase).count(), 1, "{phase:?}");
+        }
+    }
+
+    #[test]
+    fn the_jobs_of_the_workflow_cover_the_extended_tier() {
+        let workflow = include_str!("../../../../.github/workflows/test.yaml");
+        let lists = workflow.lines().filter_map(|line| line.split_once("cargo xtask test --only "));
+        let named: Vec<_> = lists.flat_map(|(_, list)| list.split(',')).collect();
+        for phase in phases_of(Tier::Extended) {
+            assert!(named.contains(&phase.name().as_str()), "no job runs {phase:?}");
         }
     }
 
     #[test]
     fn only_the_named_phases_run_and_the_build_comes_first() {
-        assert_eq!(select(false, &[Doc, Rust, Build]), [[[Build]], [[Rust]], [[Doc]]]);
+        assert_eq!(stages(&[Doc, Rust, Build]), [[[Build]], [[Rust]], [[Doc]]]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finds tests by name in the source files, so that no test program has to be built to list them.
+//! Finds tests and their marks in the source files, so that no test program has to be built to list them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,17 +9,38 @@ use anyhow::{Context, Result};
 /// Folders without sources of the workspace.
 const SKIPPED: [&str; 3] = ["target", "node_modules", "fuzz"];
 
+/// A source file with tests.
+pub(crate) struct TestFile {
+    pub(crate) program: TestProgram,
+    /// The file's module path in the program. It is empty or ends with `::`.
+    pub(crate) module: String,
+    pub(crate) tests: Vec<Test>,
+}
+
+pub(crate) struct Test {
+    /// The function's name, after the inline modules around it.
+    pub(crate) name: String,
+    /// The reason of its `ignore` attribute, which may be empty.
+    pub(crate) ignored: Option<String>,
+}
+
+impl Test {
+    pub(crate) fn is_ignored_for(&self, reason: &str) -> bool {
+        self.ignored.as_ref().is_some_and(|given| given.starts_with(reason))
+    }
+}
+
 /// One program that cargo builds for tests.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct TestProgram {
-    pub(super) package: String,
+pub(crate) struct TestProgram {
+    pub(crate) package: String,
     /// The name of the integration test, or `None` for the package's unit tests.
-    pub(super) integration: Option<String>,
+    pub(crate) integration: Option<String>,
 }
 
 impl TestProgram {
     /// Returns the flags with which cargo selects this program in its package.
-    pub(super) fn cargo_flags(&self) -> Vec<&str> {
+    pub(crate) fn cargo_flags(&self) -> Vec<&str> {
         match &self.integration {
             Some(name) => vec!["--test", name],
             None if self.package == "xtask" => vec!["--bin", "xtask"],
@@ -37,12 +58,23 @@ impl fmt::Display for TestProgram {
 /// Returns the programs with a test below `path` whose full name contains `name`.
 ///
 /// With each program come the module paths of the files that have such a test. Each is empty or ends with `::`.
-pub(super) fn find(
+pub(crate) fn find(
     root: &Path,
     path: &Path,
     name: &str,
 ) -> Result<BTreeMap<TestProgram, Vec<String>>> {
     let mut programs = BTreeMap::<_, Vec<_>>::new();
+    for TestFile { program, module, tests } in read(root, path)? {
+        if tests.iter().any(|test| format!("{module}{}", test.name).contains(name)) {
+            programs.entry(program).or_default().push(module);
+        }
+    }
+    Ok(programs)
+}
+
+/// Returns the files with tests below `path`.
+pub(crate) fn read(root: &Path, path: &Path) -> Result<Vec<TestFile>> {
+    let mut files = Vec::new();
     let mut paths = vec![path.to_owned()];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
@@ -55,16 +87,15 @@ pub(super) fn find(
             }
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let source = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-            let tests = test_names(&source);
+            let tests = tests_in(&source);
             if !tests.is_empty()
                 && let Some((program, module)) = locate(root, &path)
-                && tests.iter().any(|test| format!("{module}{test}").contains(name))
             {
-                programs.entry(program).or_default().push(module);
+                files.push(TestFile { program, module, tests });
             }
         }
     }
-    Ok(programs)
+    Ok(files)
 }
 
 /// Returns the test program that compiles `file`, and the file's module path in it.
@@ -88,9 +119,10 @@ fn locate(root: &Path, file: &Path) -> Option<(TestProgram, String)> {
     Some((program, modules.flat_map(|module| [module, "::"]).collect()))
 }
 
-/// Returns the names of the tests in a file that rustfmt has formatted, each after the inline modules around it.
-fn test_names(source: &str) -> Vec<String> {
-    let (mut names, mut is_test) = (Vec::new(), false);
+/// Returns the tests in a file that rustfmt has formatted.
+fn tests_in(source: &str) -> Vec<Test> {
+    let (mut tests, mut is_test) = (Vec::new(), false);
+    let mut ignored = None;
     let mut modules: Vec<(usize, &str)> = Vec::new();
     for line in source.lines() {
         let code = line.trim_start();
@@ -104,14 +136,19 @@ fn test_names(source: &str) -> Vec<String> {
             modules.push((indent, rest));
         } else if code == "#[test]" || code.starts_with("#[tokio::test") {
             is_test = true;
+        } else if let Some(attribute) = code.strip_prefix("#[")
+            && attribute.starts_with("ignore")
+        {
+            ignored = Some(attribute.split('"').nth(1).unwrap_or_default().to_owned());
         } else if is_test && let Some(rest) = code.trim_start_matches("async ").strip_prefix("fn ")
         {
             is_test = false;
             let path = modules.iter().flat_map(|(_, module)| [module, "::"]);
-            names.push(path.chain(rest.split('(').next()).collect());
+            let name = path.chain(rest.split('(').next()).collect();
+            tests.push(Test { name, ignored: ignored.take() });
         }
     }
-    names
+    tests
 }
 
 #[cfg(test)]
@@ -123,7 +160,8 @@ mod tests {
     fn a_test_is_named_with_its_inline_modules_and_a_helper_is_no_test() {
         let source = "mod outer {\n    mod inner {\n        #[test]\n        /// A comment.\n        fn one() {\n        }\n    }\n\
             \n    fn helper() {\n    }\n    #[tokio::test(start_paused = true)]\n    async fn two() {}\n}\n#[test]\nfn three() {}\n";
-        assert_eq!(test_names(source), ["outer::inner::one", "outer::two", "three"]);
+        let names: Vec<_> = tests_in(source).into_iter().map(|test| test.name).collect();
+        assert_eq!(names, ["outer::inner::one", "outer::two", "three"]);
     }
 
     #[test]
@@ -135,7 +173,7 @@ mod tests {
                 found.iter().map(|(program, modules)| format!("{program}: {}", modules.join(" ")));
             assert_eq!(found.collect::<Vec<_>>(), expected);
         };
-        check("", "sources::tests::a_name_selects", &["xtask --bin xtask: named_tests::sources::"]);
+        check("", "sources::tests::a_name_selects", &["xtask --bin xtask: test_sources::"]);
         check("", "small_disk::a_full_disk", &["stator-storage-node --test it: small_disk::"]);
         check("tests", "no_retired_identifier", &["stator-tests --test tidy: words::"]);
         check("libs/kit/src/telemetry.rs", "", &["stator-kit --lib: telemetry::"]);

@@ -1,4 +1,4 @@
-//! Checks that this package gives each dependency the features that it has in a build of the whole workspace.
+//! Checks that `tools/features` gives each dependency the features that it has in a build of the whole workspace.
 
 #![expect(clippy::unwrap_used, reason = "a test ends at the first unexpected result")]
 
@@ -10,7 +10,7 @@ fn crates(selection: &[&str]) -> BTreeSet<String> {
     let tree = Command::new(env!("CARGO"))
         .current_dir(env!("STATOR_WORKSPACE"))
         .args(["tree", "--locked", "--offline", "--prefix=none", "--edges=normal,build,dev"])
-        .args(["--format={p} [{f}]", "--features=stator-features/as-in-tests"])
+        .arg("--format={p} [{f}]")
         .args(selection)
         .output()
         .unwrap();
@@ -36,5 +36,15 @@ fn a_single_package_gets_the_features_of_the_whole_workspace() {
     assert!(
         different.is_empty(),
         "tools/features/Cargo.toml lacks these crates or some of their features: {different:#?}"
+    );
+}
+
+#[test]
+fn plain_cargo_test_covers_every_product_crate() {
+    let (members, default) = (crates(&["--workspace", "--depth=0"]), crates(&["--depth=0"]));
+    let left_out = members.difference(&default).filter_map(|line| line.split(' ').next());
+    assert_eq!(
+        left_out.collect::<Vec<_>>(),
+        ["stator-storage-node-frozen", "stator-storage-node-layers", "stator-tests", "xtask"]
     );
 }

@@ -1,7 +1,9 @@
 //! The store of backups against an S3 server on loopback, which checks signatures.
 
+#![expect(clippy::unwrap_used, reason = "a test ends at the first unexpected result")]
+
 use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use bytes::Bytes;
@@ -24,7 +26,7 @@ impl S3Server {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("backups")).unwrap();
-        let mut command = Command::new(program());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_s3-server"));
         let mut process = command.arg(folder.path()).stdout(Stdio::piped()).spawn().unwrap();
         let mut endpoint = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut endpoint).unwrap();
@@ -46,15 +48,6 @@ impl Drop for S3Server {
         let ended = self.process.kill().and_then(|()| self.process.wait());
         assert!(ended.is_ok() || std::thread::panicking(), "{ended:?}");
     }
-}
-
-/// The server's program, beside this test or where `STATOR_BIN_DIR` says.
-fn program() -> PathBuf {
-    let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_path_buf();
-    let folder = std::env::var_os("STATOR_BIN_DIR").map_or_else(beside, PathBuf::from);
-    let path = folder.join("s3-server");
-    assert!(path.is_file(), "{} is missing: cargo build --workspace makes it", path.display());
-    path
 }
 
 /// The folder of a Secret as Kubernetes mounts it.

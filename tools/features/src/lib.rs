@@ -1,0 +1,1 @@
+//! Selects the features of dependencies for test builds. `Cargo.toml` says why.
