@@ -22,6 +22,7 @@ static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    stator_kit::descriptors::raise_limit();
     let Cli { command, wording } = Cli::parse();
     stator_model::wording::choose(wording);
     let dev = matches!(command, Command::Dev(_));

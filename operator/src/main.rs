@@ -15,6 +15,7 @@ const MANIFEST_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    stator_kit::descriptors::raise_limit();
     stator_kit::tls::install_crypto_provider();
     match execute().await {
         Ok(()) => ExitCode::SUCCESS,

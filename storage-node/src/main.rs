@@ -37,6 +37,7 @@ const DEV_INDEX_WAIT: Duration = Duration::from_millis(500);
 static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
 
 fn main() -> ExitCode {
+    stator_kit::descriptors::raise_limit();
     let cli = Cli::parse();
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,

@@ -8,6 +8,7 @@ pub mod access;
 pub mod allocator;
 pub mod clock;
 pub mod collections;
+pub mod descriptors;
 pub mod dns;
 pub mod http;
 pub mod memory;

@@ -118,6 +118,7 @@ impl FjallEngine {
     fn open_whole(directory: &Path, options: &EngineOptions) -> fjall::Result<Self> {
         let database = Database::builder(directory)
             .cache_size(options.cache_size_bytes)
+            .max_cached_files(Some(options.open_files_max))
             .max_journaling_size(JOURNALS_SIZE_BYTES_MAX)
             .worker_threads(1)
             // A batch stays in the journal's buffer until a persist, or until the buffer is full. A killed process loses the

@@ -45,6 +45,8 @@ pub struct EngineOptions {
     pub memtable_size_bytes_max: u64,
     /// The threads that compact, 1 to 3. Each keyspace belongs to one of them.
     pub compaction_threads: u32,
+    /// The most table files that stay open for reads.
+    pub open_files_max: usize,
     /// A random number that differs between nodes.
     pub seed: u64,
     /// Paces flushes and compactions.
@@ -69,6 +71,7 @@ impl Default for EngineOptions {
             cache_size_bytes: 64 << 20,
             memtable_size_bytes_max: 32 << 20,
             compaction_threads: 1,
+            open_files_max: 128,
             seed: 0,
             budget: Budget::default(),
         }

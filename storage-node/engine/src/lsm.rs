@@ -1,17 +1,22 @@
-//! The engine on disk from format level 4 on: memtables of our own over four trees of `lsm-tree`, and no journal (ADR 0062).
+//! The engine on disk from format level 4 on: four LSM trees with the table files of `lsm-tree`, and no journal (ADR 0062).
 //!
 //! A write changes only the memtable. The Raft log is its journal. A flush writes the rows of all keyspaces to tables, and then
 //! records the new version of every tree in one file, the [`cut`]. A start goes back to that cut.
 //!
-//! Reads and writes never call a tree, which holds its lock while it syncs. They use a [`view::View`], which [`flush`] and
+//! Reads and writes never wait for a sync. They use a [`view::View`], which [`flush`] and
 //! [`compact`] replace when their files are durable.
 
 mod compact;
+mod compactor;
 mod cut;
 mod flush;
+mod garbage;
 mod ingest;
+mod levels;
 mod memtable;
-mod pacer;
+mod merge;
+mod output;
+mod plan;
 mod state;
 mod tables;
 mod trees;
@@ -26,11 +31,11 @@ use bytes::Bytes;
 
 pub(crate) use self::cut::{create, exists};
 use self::state::Core;
-use self::trees::Trees;
 pub(crate) use self::trees::empty;
+use self::trees::{Disk, Trees};
 use self::view::Snapshot;
 use crate::tree::files::io_error;
-use crate::tree::{space, verify};
+use crate::tree::verify;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
     IsCold, Keyspace, ScanIterator, WriteBatch, is_empty_range,
@@ -53,7 +58,7 @@ impl LsmEngine {
     /// [`EngineError::Incomplete`] when a file of the cut is missing, truncated or outdated. The files then stay as they are.
     pub(crate) fn open(directory: &Path, options: &EngineOptions) -> Result<Self, EngineError> {
         let core = Arc::new(Core::new(options));
-        let trees = Arc::new(Trees::open(directory, options, &core)?);
+        let trees = Arc::new(Trees::open(directory, options, Disk::of(directory), &core)?);
         let mut engine = Self { core, trees, threads: Vec::new() };
         engine.spawn("engine flush", flush::run)?;
         for keyspaces in compact::keyspaces_of_threads(options.compaction_threads) {
@@ -87,7 +92,6 @@ impl Drop for LsmEngine {
     fn drop(&mut self) {
         self.core.stop();
         self.threads.drain(..).for_each(|thread| drop(thread.join()));
-        self.trees.keep_files_of_the_cut(&self.core);
     }
 }
 
@@ -169,8 +173,7 @@ impl Engine for LsmEngine {
         }
         // The entries that have made these rows needless must not be less durable than their removal.
         self.core.flush_paced()?;
-        self.trees.drop_range(keyspace, lower, upper)?;
-        self.trees.commit(&self.core, None)
+        self.trees.drop_range(&self.core, keyspace, (lower, upper))
     }
 
     fn set_short_of_room(&self, is_short: bool) {
@@ -183,19 +186,19 @@ impl Engine for LsmEngine {
 
     fn compaction_size_bytes(&self) -> u64 {
         let view = self.core.view();
-        let size = |keyspace: &Keyspace| {
-            space::compaction_size_bytes(&view.tables.of(*keyspace).level_sizes)
+        let of_thread = |keyspaces: &&[Keyspace]| {
+            let trees = keyspaces.iter().map(|keyspace| &**view.tables.of(*keyspace));
+            plan::reserve_bytes(trees, self.trees.disk.file_bytes)
         };
-        // Each thread runs one compaction at a time, and a flush runs beside them.
-        let threads = compact::keyspaces_of_threads(self.core.compaction_threads).iter();
-        threads.filter_map(|keyspaces| keyspaces.iter().map(size).max()).sum::<u64>()
-            + view.unflushed_size_bytes()
+        // A flush runs beside the compactions.
+        let threads = compact::keyspaces_of_threads(self.core.compaction_threads);
+        threads.iter().map(of_thread).sum::<u64>() + view.unflushed_size_bytes()
     }
 
     fn size_bytes(&self) -> Option<u64> {
         let view = self.core.view();
         Some(
-            view.tables.iter().flat_map(|tables| &tables.level_sizes).sum::<u64>()
+            view.tables.iter().map(|tables| tables.size_bytes()).sum::<u64>()
                 + view.unflushed_size_bytes(),
         )
     }
@@ -219,5 +222,7 @@ impl Engine for LsmEngine {
     }
 }
 
+#[cfg(test)]
+mod space_tests;
 #[cfg(test)]
 mod tests;

@@ -4,3 +4,4 @@ pub(crate) mod files;
 pub(crate) mod pace;
 pub(crate) mod space;
 pub(crate) mod verify;
+pub(crate) mod version;

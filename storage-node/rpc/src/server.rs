@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use stator_kit::descriptors::Share;
 use stator_kit::memory::{Budget, PacedWrites};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::ReloadingServerConfig;
@@ -71,7 +72,7 @@ pub fn serve(
 
 async fn accept(listener: TcpListener, server: Arc<Server>) {
     let owner = &server.owner;
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let connections = Arc::new(Semaphore::new(Share::NodeInternal.cap(CONNECTIONS_MAX)));
     let token = owner.token();
     loop {
         let Ok(permit) = connections.clone().acquire_owned().await else {

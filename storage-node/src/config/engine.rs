@@ -2,8 +2,11 @@
 
 use clap::{Args, value_parser};
 use stator_engine::{Budget, EngineOptions};
+use stator_kit::descriptors::Share;
 
 const MIB: u64 = 1 << 20;
+/// Enough for half a terabyte of table files. Beyond that, a read may have to open its file.
+const OPEN_FILES_MAX: usize = 8_192;
 
 /// The settings of the storage engine. What is not set follows the limits of the cgroup.
 #[derive(Debug, Clone, Copy, Default, Args)]
@@ -54,6 +57,7 @@ impl EngineArgs {
             compaction_threads: self
                 .compaction_threads
                 .unwrap_or_else(|| (processors / 2).clamp(1, 3)),
+            open_files_max: Share::Engine.cap(OPEN_FILES_MAX),
             seed: 0,
             budget: Budget::of(processors),
         }

@@ -9,6 +9,7 @@ use stator_api::admin::{Admin, Caches};
 use stator_api::{Api, ApiMetrics, Guard, Port, RegionalDatabases};
 use stator_front::Front;
 use stator_global::RegionTransport;
+use stator_kit::descriptors::Share;
 use stator_kit::http::{ServerMetrics, ServerOptions};
 use stator_kit::sigv4::VerifierOptions;
 use stator_kit::tls::ReloadingServerConfig;
@@ -125,7 +126,11 @@ impl Ports<'_> {
             Regions::Own | Regions::Beside(_) => Port::Api,
         };
         let api = Arc::new(self.api(others, metrics).at(port));
-        let http = ServerOptions { metrics: http_metrics, ..self.server_options("api") };
+        let http = ServerOptions {
+            metrics: http_metrics,
+            share: Share::NodeApi,
+            ..self.server_options("api")
+        };
         let answer = move |request| Arc::clone(&api).answer(request);
         stator_kit::http::serve(listener, http, answer, &self.node.tasks.clients);
     }
@@ -139,6 +144,7 @@ impl Ports<'_> {
         ServerOptions {
             tls: self.access.tls.clone(),
             also_plain_text: true,
+            share: Share::NodeInternal,
             memory: self.budgets.clients.clone(),
             ..ServerOptions::new(name)
         }

@@ -17,6 +17,7 @@ use stator_catalog::rows::global::PeerRow;
 use stator_database::Database;
 use stator_global::{RegionError, RegionTransport};
 use stator_kit::clock::WallClock;
+use stator_kit::descriptors::Share;
 use stator_kit::http::{ClientOptions, HttpClient, HttpServer, ServerOptions, read_body};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls::paired;
@@ -81,7 +82,9 @@ impl ReplicationPort {
 
     pub(super) fn serve(self: &Arc<Self>, listener: TcpListener) {
         let (port, tasks) = (Arc::clone(self), self.tasks.clone());
-        let server = HttpServer::new(ServerOptions::new("replication"), move |request| {
+        let http =
+            ServerOptions { share: Share::NodeInternal, ..ServerOptions::new("replication") };
+        let server = HttpServer::new(http, move |request| {
             let port = Arc::clone(&port);
             async move {
                 let answered = port.answer(request).await;

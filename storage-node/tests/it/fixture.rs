@@ -162,17 +162,21 @@ async fn the_volumes_of_past_releases_grow_into_clusters() {
 /// Format level 2 is a promise since its release: what it has stored can be opened and used by every later one.
 #[tokio::test]
 async fn the_volume_of_format_level_2_opens_whole() {
-    let (dir, expected) = match std::fs::read(fixtures().join("volume-level-2.json")) {
-        Ok(expected) => (unpack("level-2"), serde_json::from_slice(&expected).unwrap()),
-        // Until the formats of level 2 are final there is no such volume. Then this one is new.
-        Err(_) => {
-            let dir = tempfile::tempdir().unwrap();
-            let expected = write(dir.path(), "volume-level-2").await;
-            (dir, expected)
-        }
-    };
-    let volume = dir.path().join("volume-level-2");
-    assert_eq!(volume_level(&volume), 2);
+    opens_whole(2).await;
+}
+
+/// This is the first level whose engine is not fjall.
+#[tokio::test]
+async fn the_volume_of_format_level_4_opens_whole() {
+    opens_whole(4).await;
+}
+
+async fn opens_whole(level: u8) {
+    let dir = unpack(&format!("level-{level}"));
+    let expected = std::fs::read(fixtures().join(format!("volume-level-{level}.json"))).unwrap();
+    let expected = serde_json::from_slice(&expected).unwrap();
+    let volume = dir.path().join(format!("volume-level-{level}"));
+    assert_eq!(volume_level(&volume), level);
     let client = Client::signed();
     let mut node = Process::dev(&volume);
     node.wait_ready(&client).await;

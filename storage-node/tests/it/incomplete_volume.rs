@@ -1,6 +1,6 @@
 //! Invariant 9 on real processes: files of a volume are missing, empty, truncated or outdated.
 //!
-//! The default run tries some harms, after a kill. `STATOR_VOLUME_HARMS=1000` tries each harm on each file of a single node, and
+//! CI tries some harms, after a kill. `STATOR_VOLUME_HARMS=1000` tries each harm on each file of a single node, and
 //! `STATOR_CLUSTER_HARMS=1000` does so on one of three nodes, which takes about ten minutes.
 #![expect(clippy::print_stdout, reason = "the output of a failed test names its case")]
 

@@ -14,6 +14,7 @@ mod budgets;
 mod clocks;
 mod cluster;
 mod console;
+mod descriptors;
 mod fixture;
 mod formats;
 mod formats_of_dev;

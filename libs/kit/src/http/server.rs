@@ -26,6 +26,7 @@ use tracing::{debug, info, warn};
 
 use super::connection::{Connections, drive};
 use super::peer::Peer;
+use crate::descriptors::Share;
 use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
 use crate::tls::ReloadingServerConfig;
@@ -58,9 +59,10 @@ const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 pub struct ServerOptions {
     /// Name of the server in log lines.
     pub name: &'static str,
-    /// Open connections at once. The default, 4,096, leaves room under the usual limit of 65,536
-    /// file descriptors and costs at most 4,096 x 16 KiB of head buffers.
+    /// Open connections at once. The default, 4,096, costs at most 4,096 x 16 KiB of head buffers.
     pub connections_max: usize,
+    /// The part of the process's file descriptors that the connections may take, if that is less. Default [`Share::Port`].
+    pub share: Share,
     /// What happens to further clients. Default [`OverLimit::Waits`].
     pub over_limit: OverLimit,
     /// Largest size of request line and headers together. The answer to a larger one is 431. Default 16 KiB.
@@ -94,6 +96,7 @@ impl ServerOptions {
         Self {
             name,
             connections_max: 4_096,
+            share: Share::Port,
             over_limit: OverLimit::Waits,
             header_bytes_max: 16 * 1024,
             idle_timeout: Duration::from_secs(60),
@@ -200,7 +203,7 @@ where
         // A connection keeps its read buffer, which would grow to 400 KiB. Without `writev` hyper may copy an answer into a
         // buffer that no reservation covers.
         builder.max_buf_size(BUFFER_BYTES.max(options.header_bytes_max)).writev(true);
-        let permits = Arc::new(Semaphore::new(options.connections_max));
+        let permits = Arc::new(Semaphore::new(options.share.cap(options.connections_max)));
         let connections = Arc::default();
         Self { shared: Arc::new(Shared { options, handler, builder, connections, permits }) }
     }
@@ -225,7 +228,8 @@ where
         let mut sweeps = tokio::time::interval_at(first_sweep, SWEEP_INTERVAL);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let idle_ticks = u32::try_from(options.idle_timeout.as_secs()).unwrap_or(u32::MAX);
-        info!(server = options.name, address = ?listener.local_addr().ok(), "listening");
+        let connections_max = options.share.cap(options.connections_max);
+        info!(server = options.name, connections_max, address = ?listener.local_addr().ok(), "listening");
         loop {
             tokio::select! {
                 biased;

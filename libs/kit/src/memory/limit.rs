@@ -46,15 +46,18 @@ pub fn cgroup_limit_bytes() -> Option<usize> {
 fn limit_below(root: &Path, groups: &str) -> Option<usize> {
     let of_line = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
+        let (mount, files): (_, &[&str]) = match controllers {
+            // Above `memory.high`, which systemd's `MemoryHigh=` sets, the kernel throttles the process.
+            "" => (root.to_owned(), &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                (root.join("memory"), "memory.limit_in_bytes")
+                (root.join("memory"), &["memory.limit_in_bytes"])
             }
             _ => return None,
         };
-        let limits = Path::new(group.trim_start_matches('/')).ancestors().filter_map(|group| {
-            let text = std::fs::read_to_string(mount.join(group).join(file)).ok()?;
+        let groups = Path::new(group.trim_start_matches('/')).ancestors();
+        let paths = groups.flat_map(|group| files.iter().map(|file| group.join(file)));
+        let limits = paths.filter_map(|path| {
+            let text = std::fs::read_to_string(mount.join(path)).ok()?;
             text.trim().parse::<u64>().ok().filter(|bytes| *bytes < UNLIMITED_FROM)
         });
         limits.min()
@@ -80,6 +83,7 @@ mod tests {
     fn the_lowest_limit_of_the_group_and_its_ancestors_counts() {
         check("0::/\n", &[("memory.max", "512")], Some(512));
         check("0::/\n", &[("memory.max", "max")], None);
+        check("0::/\n", &[("memory.max", "512"), ("memory.high", "400")], Some(400));
         let nested = [("a/memory.max", "300"), ("a/b/memory.max", "max"), ("c/memory.max", "1")];
         check("0::/a/b\n", &nested, Some(300));
         let version_1 = "5:cpu:/x\n4:memory:/docker/1\n0::/\n";

@@ -70,7 +70,8 @@ fn read_tree(folder: &Path, oldest_version: u64) -> Result<Tree, EngineError> {
     }
     // After a kill, the manifest may be as old as an outdated `current`.
     let if_missing = "is missing, or the file `current` beside it is outdated";
-    let flushed = files::check_version(folder, (version, checksum), if_missing)?;
+    let levels = files::read_version(folder, (version, checksum), if_missing)?;
+    let flushed = files::check_tables(folder, &levels)?;
     Ok(Tree { version, flushed })
 }
 

@@ -1,6 +1,6 @@
 //! The file `trees/cut-N`: the version of each tree at the last moment at which all four were durable and agreed (ADR 0062).
 //!
-//! A flush registers its tables tree by tree, so a crash can leave trees at different batches. Only this file counts. The versions
+//! A flush writes a version for each tree in turn, so a crash can leave trees at different batches. Only this file counts. The versions
 //! that it names stay on the disk until the next cut has replaced it.
 //!
 //! N is the sum of the versions' ids, and a start takes the greatest. So an old copy that is laid over the folder changes nothing.
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::each::Each;
 use crate::tree::files::{self, MISSING, OUTDATED, if_found, incomplete, io_error, unreadable};
+use crate::tree::version::Level;
 use crate::{EngineError, Keyspace};
 
 const ROOT: &str = "trees";
@@ -94,7 +95,7 @@ pub(super) fn record(root: &Path, versions: &Each<u64>) -> io::Result<()> {
     let number = versions.iter().sum();
     fs::rename(root.join(FRESH_FILE), path(root, number))?;
     sync(root)?;
-    let mut others = numbers(root)?.into_iter().filter(|other| *other != number);
+    let mut others = numbers(root, FILE_PREFIX)?.into_iter().filter(|other| *other != number);
     others.try_for_each(|other| fs::remove_file(path(root, other)))
 }
 
@@ -102,45 +103,36 @@ fn path(root: &Path, number: u64) -> PathBuf {
     root.join(format!("{FILE_PREFIX}{number}"))
 }
 
-/// The numbers of all cuts in `root`.
-fn numbers(root: &Path) -> io::Result<Vec<u64>> {
+/// The numbers that follow `prefix` in the names of a folder's files.
+pub(super) fn numbers(folder: &Path, prefix: &str) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
-    for entry in fs::read_dir(root)? {
+    for entry in fs::read_dir(folder)? {
         let name = entry?.file_name();
-        numbers.extend(
-            name.to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)?.parse::<u64>().ok()),
-        );
+        numbers
+            .extend(name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse::<u64>().ok()));
     }
     Ok(numbers)
 }
 
-/// Sets every tree back to the cut, once all files of the cut are known to be there. Returns the greatest sequence number in them.
+/// Returns the id and the levels of each version in the cut, once all its files are known to be there.
 ///
 /// # Errors
 /// [`EngineError::Incomplete`], and then nothing has changed.
-pub(super) fn restore(root: &Path) -> Result<u64, EngineError> {
-    let Some(number) = numbers(root).map_err(unreadable(root))?.into_iter().max() else {
+pub(super) fn restore(root: &Path) -> Result<Each<(u64, Vec<Level>)>, EngineError> {
+    let Some(number) = numbers(root, FILE_PREFIX).map_err(unreadable(root))?.into_iter().max()
+    else {
         return Err(incomplete(root.join(format!("{FILE_PREFIX}*")), MISSING));
     };
     let versions = read(&path(root, number))?;
-    let mut newest = None;
-    for keyspace in Keyspace::ALL {
+    let versions = Each::try_new(|keyspace| {
         let if_missing = "is missing, or the file engine/trees/cut-* is outdated";
-        newest = newest.max(files::check_version(
-            &folder(root, keyspace),
-            *versions.of(keyspace),
-            if_missing,
-        )?);
-    }
+        let (folder, version) = (folder(root, keyspace), *versions.of(keyspace));
+        let levels = files::read_version(&folder, version, if_missing)?;
+        files::check_tables(&folder, &levels).map(|_| (version.0, levels))
+    })?;
     // A killed process may have renamed the file without syncing its folder. Opening a tree removes the versions of the cut before.
     sync(root).map_err(io_error)?;
-    for keyspace in Keyspace::ALL {
-        let (folder, version) = (folder(root, keyspace), *versions.of(keyspace));
-        if !files::is_current_version(&folder, version) {
-            files::set_current_version(&folder, version).map_err(io_error)?;
-        }
-    }
-    Ok(newest.unwrap_or_default())
+    Ok(versions)
 }
 
 fn read(path: &Path) -> Result<Each<(u64, u128)>, EngineError> {
@@ -155,6 +147,6 @@ fn read(path: &Path) -> Result<Each<(u64, u128)>, EngineError> {
     })
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
+pub(super) fn sync(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }

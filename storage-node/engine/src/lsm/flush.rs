@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lsm_tree::{AbstractTree as _, InternalValue, SeqNo, Table, ValueType};
+use lsm_tree::{InternalValue, SeqNo, Table, ValueType};
 
+use super::levels::Edit;
+use super::output::Output;
 use super::state::{Core, Work};
 use super::tables::Heat;
-use super::trees::{Flushed, Trees};
+use super::trees::Trees;
 use super::view::View;
-use crate::each::Each;
-use crate::tree::verify::error;
 use crate::{EngineError, Keyspace};
 
 /// The pause between two looks for flushed memtables that readers have let go.
@@ -22,53 +22,59 @@ pub(super) fn run(core: &Arc<Core>, trees: &Trees) {
             return core.fail(&problem);
         }
         for memtable in core.take_old_memtables() {
-            let mut pacer = trees.pacers(Keyspace::System).begin(Work::Flush);
-            memtable.free(|| drop(pacer.row(0)));
+            let mut pacer = Output::new(core, trees, Keyspace::System, Work::Flush);
+            memtable.free(|| drop(pacer.count(0)));
         }
     }
 }
 
-fn flush(core: &Core, trees: &Trees) -> Result<(), EngineError> {
-    let _flushing = trees.flushing.read();
+pub(super) fn flush(core: &Core, trees: &Trees) -> Result<(), EngineError> {
     let view = core.view();
-    if view.sealed.is_empty() {
+    let memtables = view.sealed.len();
+    if memtables == 0 {
         return Ok(());
     }
-    let flushed = write_tables(&view, trees)?;
+    let edits = write_tables(core, trees, &view)?;
     drop(view);
-    trees.commit(core, Some(flushed))
+    trees.commit(core, edits, memtables)
 }
 
-/// Writes the sealed memtables of `view` to durable tables, which belong to no tree yet.
-pub(super) fn write_tables(view: &View, trees: &Trees) -> Result<Flushed, EngineError> {
+/// Writes the sealed memtables of `view` to durable tables. Returns the edits that add them to their trees.
+pub(super) fn write_tables(
+    core: &Core,
+    trees: &Trees,
+    view: &View,
+) -> Result<Vec<(Keyspace, Edit)>, EngineError> {
     let number = trees.flushes.next();
-    let tables = Each::try_new(|keyspace| write_keyspace(view, trees, keyspace, number))?;
-    Ok(Flushed { tables, memtables: view.sealed.len() })
+    let mut edits = Vec::new();
+    for keyspace in Keyspace::ALL {
+        let output = Output::new(core, trees, keyspace, Work::Flush);
+        let tables = write_keyspace(view, keyspace, number, output)?;
+        if !tables.is_empty() {
+            edits.push((keyspace, Edit::adding(tables)));
+        }
+    }
+    Ok(edits)
 }
 
 fn write_keyspace(
     view: &View,
-    trees: &Trees,
     keyspace: Keyspace,
     number: SeqNo,
+    mut output: Output<'_>,
 ) -> Result<Vec<Table>, EngineError> {
-    let mut pacer = trees.pacers(keyspace).begin(Work::Flush);
     let tables = view.tables.of(keyspace);
-    // Reading memtables cannot fail.
-    let rows = view.sealed_rows(keyspace).flatten().filter_map(|(key, value)| {
-        if let Err(aborted) = pacer.row(key.len() + value.as_ref().map_or(0, |value| value.len())) {
-            return Some(Err(aborted));
-        }
-        Some(Ok(match value {
-            Some(value) => InternalValue::from_components(key, value, number, ValueType::Value),
+    for row in view.sealed_rows(keyspace) {
+        match row? {
+            (key, Some(value)) => {
+                output.write(InternalValue::from_components(key, value, number, ValueType::Value))
+            }
             // Most records of an outbox come and go between two flushes. Their tombstones would hide nothing.
-            None if matches!(tables.get(&key, Heat::Warm), Ok(None)) => return None,
-            None => InternalValue::new_tombstone(key, number),
-        }))
-    });
-    if view.sealed.iter().all(|memtable| memtable.counts(keyspace).0 == 0) {
-        return Ok(Vec::new());
+            (key, None) if matches!(tables.get(&key, Heat::Warm), Ok(None)) => {
+                output.count(key.len())
+            }
+            (key, None) => output.write(InternalValue::new_tombstone(key, number)),
+        }?;
     }
-    let written = trees.tree(keyspace).flush_to_tables(rows).map_err(error)?;
-    Ok(written.map(|(tables, _)| tables).unwrap_or_default())
+    output.finish()
 }

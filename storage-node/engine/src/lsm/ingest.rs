@@ -7,22 +7,22 @@ use std::ops::Bound::Included;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use lsm_tree::{AbstractTree as _, InternalValue, ValueType};
+use lsm_tree::{InternalValue, ValueType};
 
+use super::levels::Edit;
 use super::memtable::NEWEST;
+use super::output::Output;
 use super::state::{Core, Work};
-use super::trees::{Flushed, Trees};
+use super::trees::Trees;
 use super::view::View;
-use crate::each::Each;
 use crate::tree::pace::FREE_RUNS;
-use crate::tree::verify::error;
 use crate::{Direction, EngineError, Keyspace, check_key};
 
 /// Fewer bytes are not worth a file and its syncs.
 const SIZE_BYTES_MIN: usize = 1 << 20;
-/// One compaction takes all of level 0. Beyond this size the rows go through the memtable, which slows their writer down.
+/// Beyond this size of level 0, the rows go through the memtable, which slows their writer down.
 const LEVEL_0_BYTES_MAX: u64 = 1 << 30;
-/// Level 0 also stays below `1 / FREE_SPACE_PARTS` of the free disk space, so that this compaction fits.
+/// Level 0 also stays below `1 / FREE_SPACE_PARTS` of the free disk space, because the rows that it replaces still take space.
 const FREE_SPACE_PARTS: u64 = 16;
 
 /// See [`crate::Engine::try_ingest`].
@@ -34,21 +34,18 @@ pub(super) fn try_ingest(
 ) -> Result<bool, EngineError> {
     core.check()?;
     rows.iter().try_for_each(|(key, _)| check_key(key))?;
-    let free_bytes = trees.pacers(keyspace).free_bytes().unwrap_or_default();
+    let free_bytes = (trees.disk.free_bytes)();
     if !can_take(&core.view(), keyspace, rows, free_bytes) {
         return Ok(false);
     }
-    let _flushing = trees.flushing.read();
-    let (number, mut pacer) = (trees.flushes.next(), trees.pacers(keyspace).begin(Work::Ingestion));
-    let values = rows.iter().map(|(key, value)| {
-        pacer.row(key.len() + value.len())?;
-        Ok(InternalValue::from_components(key.clone(), value.clone(), number, ValueType::Value))
-    });
-    let written = trees.tree(keyspace).flush_to_tables(values).map_err(error)?;
-    let mut tables = Each::default();
-    *tables.of_mut(keyspace) = written.map(|(tables, _)| tables).unwrap_or_default();
+    let number = trees.flushes.next();
+    let mut output = Output::new(core, trees, keyspace, Work::Ingestion);
+    for (key, value) in rows.iter().cloned() {
+        output.write(InternalValue::from_components(key, value, number, ValueType::Value))?;
+    }
+    let edit = Edit::adding(output.finish()?);
     core.note_ingestion();
-    trees.commit(core, Some(Flushed { tables, memtables: 0 }))?;
+    trees.commit(core, vec![(keyspace, edit)], 0)?;
     Ok(true)
 }
 
@@ -66,6 +63,6 @@ fn can_take(view: &View, keyspace: Keyspace, rows: &[(Bytes, Bytes)], free_bytes
     !overlaps
         && rows.is_sorted_by(|one, next| one.0 < next.0)
         && rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() >= SIZE_BYTES_MIN
-        && tables.level_0_runs < FREE_RUNS
-        && tables.level_sizes.first() < Some(&LEVEL_0_BYTES_MAX.min(free_bytes / FREE_SPACE_PARTS))
+        && tables.level_0_runs() < FREE_RUNS
+        && tables.level_bytes(0) < LEVEL_0_BYTES_MAX.min(free_bytes / FREE_SPACE_PARTS)
 }

@@ -126,7 +126,7 @@ impl Core {
     }
 
     fn level_0_runs(&self) -> usize {
-        self.view.read().tables.iter().map(|tables| tables.level_0_runs).max().unwrap_or_default()
+        self.view.read().tables.iter().map(|tables| tables.level_0_runs()).max().unwrap_or_default()
     }
 
     /// Adds a batch to the memtable, and waits for a flush if there is no room.

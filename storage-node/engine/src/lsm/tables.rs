@@ -1,15 +1,13 @@
 //! The table files of one keyspace at one version of its tree.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
-use lsm_tree::{
-    AbstractTree as _, AnyTree, Cache, DescriptorTable, InternalValue, SeqNo, Slice, Table, TreeId,
-};
+use lsm_tree::{Cache, DescriptorTable, InternalValue, SeqNo, Slice, Table, TreeId};
 
 use super::view::{Row, Source};
 use crate::tree::verify::error;
@@ -33,43 +31,39 @@ pub(super) struct ColdCache {
 
 /// One table file. lsm-tree binds a handle to its cache, so the first cold read opens a second handle.
 #[derive(Clone)]
-struct File {
-    table: Table,
+pub(super) struct File {
+    pub(super) table: Table,
     cold: Arc<OnceLock<Table>>,
 }
 
+impl File {
+    pub(super) fn new(table: Table) -> Self {
+        Self { table, cold: Arc::default() }
+    }
+
+    pub(super) fn first_key(&self) -> &[u8] {
+        self.table.metadata.key_range.min()
+    }
+
+    pub(super) fn last_key(&self) -> &[u8] {
+        self.table.metadata.key_range.max()
+    }
+
+    /// The size of the rows on disk, without filter and index. It is never zero.
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.table.metadata.file_size
+    }
+}
+
 /// A list of tables that never changes. Their files stay on the disk while it exists.
-#[derive(Default)]
 pub(super) struct Tables {
     pub(super) version: u64,
-    /// The newest first. The tables of a run are sorted, and do not overlap.
-    runs: Vec<Vec<File>>,
-    cold: Option<(TreeId, ColdCache)>,
-    pub(super) level_sizes: Vec<u64>,
-    pub(super) level_0_runs: usize,
+    /// The newest first: the runs of level 0, then one for each later level. The tables of a run are sorted, and do not overlap.
+    pub(super) runs: Vec<Vec<File>>,
+    pub(super) cold: Option<(TreeId, ColdCache)>,
 }
 
 impl Tables {
-    /// Returns the newest version of `tree`, with the cold handles of the version `before`. Waits while the tree syncs a new one.
-    pub(super) fn current(tree: &AnyTree, cold: &ColdCache, before: &Self) -> Self {
-        let version = tree.current_version();
-        let runs = version.iter_levels().flat_map(|level| level.iter());
-        let mut handles = BTreeMap::from_iter(
-            before.runs.iter().flatten().map(|file| (file.table.id(), &file.cold)),
-        );
-        let mut file = |table: &Table| File {
-            table: table.clone(),
-            cold: handles.remove(&table.id()).cloned().unwrap_or_default(),
-        };
-        Self {
-            version: version.id(),
-            runs: runs.map(|run| run.iter().map(&mut file).collect()).collect(),
-            cold: Some((tree.id(), cold.clone())),
-            level_sizes: version.iter_levels().map(|level| level.size()).collect(),
-            level_0_runs: version.l0().run_count(),
-        }
-    }
-
     /// Returns a list for reads, with only the tables that may have rows in `ranges`.
     pub(super) fn overlapping(&self, ranges: &[KeyBounds<'_>]) -> Self {
         let narrowed = |run: &Vec<File>| {
@@ -79,7 +73,7 @@ impl Tables {
         Self {
             runs: self.runs.iter().map(narrowed).collect(),
             cold: self.cold.clone(),
-            ..Self::default()
+            version: self.version,
         }
     }
 
@@ -112,19 +106,39 @@ impl Tables {
     }
 
     pub(super) fn get(&self, key: &[u8], heat: Heat) -> Result<Option<Bytes>, EngineError> {
+        Ok(self.newest(key, heat, |_| false)?.and_then(|found| row(found).1))
+    }
+
+    /// Whether `key` has a row with a greater sequence number, in a table before the first one that `is_own`.
+    pub(super) fn has_newer(
+        &self,
+        key: &[u8],
+        number: SeqNo,
+        is_own: impl Fn(&Table) -> bool,
+    ) -> Result<bool, EngineError> {
+        Ok(self.newest(key, Heat::Cold, is_own)?.is_some_and(|found| found.key.seqno > number))
+    }
+
+    fn newest(
+        &self,
+        key: &[u8],
+        heat: Heat,
+        ends_search: impl Fn(&Table) -> bool,
+    ) -> Result<Option<InternalValue>, EngineError> {
         let mut hash = None;
         for run in &self.runs {
-            let first = run.partition_point(|file| &**file.table.metadata.key_range.max() < key);
-            let Some(file) =
-                run.get(first).filter(|file| &**file.table.metadata.key_range.min() <= key)
-            else {
+            let first = run.partition_point(|file| file.last_key() < key);
+            let Some(file) = run.get(first).filter(|file| file.first_key() <= key) else {
                 continue;
             };
+            if ends_search(&file.table) {
+                break;
+            }
             let hash = *hash.get_or_insert_with(|| Bloom::get_hash(key));
             if let Some(found) =
                 self.handle(file, heat).get(key, SeqNo::MAX, hash).map_err(error)?
             {
-                return Ok(row(found).1);
+                return Ok(Some(found));
             }
         }
         Ok(None)
@@ -165,6 +179,12 @@ impl Tables {
 fn row(found: InternalValue) -> Row {
     let value = (!found.is_tombstone()).then_some(found.value);
     (found.key.user_key.into(), value.map(Bytes::from))
+}
+
+/// Returns the files in `run` that overlap `file`.
+pub(super) fn overlap<'a>(run: &'a [File], file: &File) -> &'a [File] {
+    let range = (Bound::Included(file.first_key()), Bound::Included(file.last_key()));
+    run.get(positions(run, range)).expect("the positions are within the run")
 }
 
 /// Returns the positions of the files in `run` that overlap a range.

@@ -4,12 +4,11 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use lsm_tree::AbstractTree as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::Instant;
 
-use super::trees::WATERMARK;
+use super::compactor::Compactor;
 use super::*;
 use crate::each::Each;
 use crate::fixtures::{all_files, copy_of, count, fill, key, round_in, wait_until, write_round};
@@ -34,7 +33,7 @@ fn by_hand(directory: &Path) -> LsmEngine {
     }
     let options = EngineOptions::default();
     let core = Arc::new(Core::new(&options));
-    let trees = Arc::new(Trees::open(directory, &options, &core).unwrap());
+    let trees = Arc::new(Trees::open(directory, &options, Disk::of(directory), &core).unwrap());
     LsmEngine { core, trees, threads: Vec::new() }
 }
 
@@ -48,6 +47,13 @@ fn round_after_a_crash(directory: &Path) -> u8 {
     drop(engine);
     assert_eq!(round_in(&open(copy.path())), 9);
     found
+}
+
+/// Compacts all tables of items into the last level.
+fn reclaim(engine: &LsmEngine) {
+    let mut compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
+    compactor.begin_reclaim();
+    while compactor.step(Instant::now()) {}
 }
 
 fn tables_size_bytes(directory: &Path) -> usize {
@@ -64,21 +70,23 @@ fn a_crash_at_any_point_of_a_flush_leads_to_one_cut_of_all_trees() {
     write_round(&engine, 3);
     assert_eq!(crash(), 2, "in the memtable");
     engine.core.seal_now();
-    let mut flushed = flush::write_tables(&engine.core.view(), &engine.trees).unwrap();
+    let write_tables =
+        || flush::write_tables(&engine.core, &engine.trees, &engine.core.view()).unwrap();
+    let edits = write_tables();
     assert_eq!(crash(), 2, "in tables of no tree");
-    for keyspace in Keyspace::ALL {
-        let mut one = Each::<Vec<_>>::default();
-        std::mem::swap(one.of_mut(keyspace), flushed.tables.of_mut(keyspace));
-        engine.trees.register(&one).unwrap();
+    let mut versions = Each::default();
+    for (keyspace, edit) in edits {
+        let edited = engine.core.view().tables.of(keyspace).edited(edit);
+        trees::write_version(&engine.trees.folder(keyspace), &edited).unwrap();
+        *versions.of_mut(keyspace) = edited.version;
         assert_eq!(crash(), 2, "in the trees up to {keyspace:?}");
         assert_eq!(round_in(&*engine.flushed().unwrap()), 2);
     }
     fs::write(root.join("cut.new"), r#"{"formatVers"#).unwrap();
     assert_eq!(crash(), 2, "with half of the new cut");
-    cut::record(&root, &Each::new(|keyspace| engine.trees.tree(keyspace).current_version().id()))
-        .unwrap();
+    cut::record(&root, &versions).unwrap();
     assert_eq!(crash(), 3, "with the new cut and the old versions");
-    engine.trees.commit(&engine.core, Some(flushed)).unwrap();
+    engine.trees.commit(&engine.core, write_tables(), 1).unwrap();
     assert_eq!(crash(), 3, "at the end");
     assert_eq!((round_in(&engine), round_in(&*engine.flushed().unwrap())), (3, 3));
 }
@@ -88,13 +96,14 @@ fn a_compaction_removes_no_file_of_the_cut_before_the_next_cut() {
     let directory = tempfile::tempdir().unwrap();
     let engine = by_hand(directory.path());
     let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
-    for _ in 0..2 {
-        engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+    let snapshot = engine.snapshot();
+    std::thread::scope(|scope| {
+        let _committing = engine.trees.committing.lock();
+        scope.spawn(|| reclaim(&engine));
+        wait_until("the output", || files() == 3);
         compact::free_tables(&engine.core);
         assert_eq!(round_after_a_crash(directory.path()), 2);
-    }
-    let snapshot = engine.snapshot();
-    engine.trees.commit(&engine.core, None).unwrap();
+    });
     compact::free_tables(&engine.core);
     assert_eq!((round_after_a_crash(directory.path()), round_in(&*snapshot), files()), (2, 2, 3));
     drop(snapshot);
@@ -106,8 +115,12 @@ fn a_compaction_removes_no_file_of_the_cut_before_the_next_cut() {
 fn an_engine_that_ends_between_a_compaction_and_its_cut_keeps_the_input() {
     let directory = tempfile::tempdir().unwrap();
     let engine = by_hand(directory.path());
-    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
+    let obstacle = cut::root(directory.path()).join("cut.new");
+    fs::create_dir(&obstacle).unwrap();
+    reclaim(&engine);
+    assert!(engine.core.check().is_err());
     drop(engine);
+    fs::remove_dir(obstacle).unwrap();
     assert_eq!(round_after_a_crash(directory.path()), 2);
 }
 
@@ -120,23 +133,16 @@ fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() 
         |path| fs::write(path, &fs::read(path).unwrap()[..9]).unwrap(),
     ];
     let files: Vec<PathBuf> = all_files(directory.path()).into_keys().collect();
-    assert_eq!(
-        files.len(),
-        1 + 4 * 4,
-        "the cut, and for each tree a pointer, a version and two tables"
-    );
+    assert_eq!(files.len(), 1 + 4 * 3, "the cut, and for each tree a version and two tables");
     for (file, harm) in files.iter().flat_map(|file| harms.map(|harm| (file, harm))) {
         let copy = copy_of(directory.path());
         harm(&copy.path().join(file));
         let before = all_files(copy.path());
         match LsmEngine::open(copy.path(), &EngineOptions::default()) {
-            Ok(engine) => assert!(file.ends_with("current") && round_in(&engine) == 2, "{file:?}"),
+            Ok(_) => panic!("{file:?} is not checked"),
             Err(EngineError::Incomplete { path, .. }) => {
                 let is_cut = path.ends_with("cut-*") && file.to_str().unwrap().contains("cut-");
-                assert!(
-                    (is_cut || path.ends_with(file)) && !file.ends_with("current"),
-                    "{path:?}, {file:?}"
-                );
+                assert!(is_cut || path.ends_with(file), "{path:?}, {file:?}");
                 assert!(all_files(copy.path()) == before, "{file:?}");
             }
             Err(other) => panic!("{file:?}: {other}"),
@@ -170,9 +176,8 @@ fn an_old_copy_over_the_engine_loses_nothing_and_an_old_cut_alone_is_refused() {
 fn reads_and_writes_go_on_while_every_tree_is_locked_as_for_a_sync() {
     let directory = tempfile::tempdir().unwrap();
     let engine = by_hand(directory.path());
-    let _locks =
-        Keyspace::ALL.map(|keyspace| engine.trees.tree(keyspace).get_version_history_lock());
-    let _flushing = engine.trees.flushing.write();
+    let _locks = Keyspace::ALL.map(|keyspace| engine.trees.compacting.of(keyspace).lock());
+    let _committing = engine.trees.committing.lock();
     assert_eq!(round_in(&engine), 2);
     write_round(&engine, 3);
     assert_eq!((round_in(&engine), engine.files().len()), (3, 8));
@@ -222,7 +227,7 @@ fn write_until(engine: &LsmEngine, prefix: u8, until: Instant) -> BTreeMap<Vec<u
         batch.put(Keyspace::System, key(prefix, kept), vec![0; 50]);
         engine.budget().note_request();
         engine.write(batch).unwrap();
-        let runs = engine.core.view().tables.of(Keyspace::Items).level_0_runs;
+        let runs = engine.core.view().tables.of(Keyspace::Items).level_0_runs();
         assert!(runs < 40, "compactions do not keep up: {runs} runs");
     }
     rows
@@ -347,31 +352,22 @@ fn files_of_one_range_go_at_once_and_others_stay_over_a_restart() {
 fn deletions_that_are_flushed_during_a_reclaim_get_a_reclaim_of_their_own() {
     let directory = tempfile::tempdir().unwrap();
     let mut engine = by_hand(directory.path());
-    let delete_and_register = |engine: &LsmEngine, numbers: std::ops::Range<u64>| {
+    engine.spawn("flush", flush::run).unwrap();
+    let delete = |numbers: std::ops::Range<u64>| {
         let mut batch = WriteBatch::new();
         numbers.for_each(|number| batch.delete(Keyspace::Items, key(200, number)));
-        engine.write(batch).unwrap();
-        engine.core.seal_now();
-        let flushed = flush::write_tables(&engine.core.view(), &engine.trees).unwrap();
-        engine.trees.register(&flushed.tables).unwrap();
-        engine.core.publish(engine.core.view().tables.clone(), flushed.memtables);
+        engine.write(batch).and_then(|()| engine.persist()).unwrap();
     };
     fill(&engine, 200, 500);
-    delete_and_register(&engine, 0..0);
-    // With four tables in level 0, an ordinary compaction would come before the reclaim.
-    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
-    engine.trees.commit(&engine.core, None).unwrap();
-    delete_and_register(&engine, 0..20);
-    engine.trees.commit(&engine.core, None).unwrap();
+    delete(0..0);
+    reclaim(&engine);
+    delete(0..20);
     engine.set_short_of_room(true);
-    let trees = Arc::clone(&engine.trees);
-    // The reclaim cannot end before the next deletions are in the tree.
-    let committing = trees.committing.lock();
-    engine.spawn("compact", |core, trees| compact::run(core, trees, &Keyspace::ALL)).unwrap();
-    wait_until("the first reclaim", || trees.tree(Keyspace::Items).tombstone_count() == 0);
-    delete_and_register(&engine, 20..500);
-    drop(committing);
+    let mut compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
+    assert!(compactor.step(Instant::now()));
+    delete(20..500);
     wait_until("the second reclaim", || {
+        compactor.step(Instant::now());
         engine.files().iter().map(|file| file.size_bytes).sum::<u64>() < 50_000
     });
 }
@@ -418,7 +414,7 @@ fn filters_and_indexes_of_items_take_no_memory_outside_the_cache() {
 fn cold_items_and_held_scans_stay_out_of_the_cache() {
     let directory = tempfile::tempdir().unwrap();
     let engine = with_flushed_items(directory.path());
-    let cached_bytes = || engine.trees.tree(Keyspace::Items).tree_config().cache.size();
+    let cached_bytes = || engine.trees.cache.size();
     let [warm, cold] = [0_u32, 20_000].map(u32::to_be_bytes);
     engine.set_cold(Arc::new(move |key| *key >= cold[..]));
     assert!(engine.get(Keyspace::Items, &cold).unwrap().is_some());
@@ -444,7 +440,8 @@ fn first_byte(engine: &LsmEngine, key: &str) -> Option<u8> {
 #[test]
 fn ingested_rows_replace_older_writes_and_yield_to_later_ones() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = open(directory.path());
+    let mut engine = by_hand(directory.path());
+    engine.spawn("flush", flush::run).unwrap();
     let write = |put: &'static str, deleted: &'static str| {
         let mut batch = WriteBatch::new();
         batch.put(Keyspace::Items, put, vec![9]);
@@ -463,8 +460,7 @@ fn ingested_rows_replace_older_writes_and_yield_to_later_ones() {
     assert_eq!(found(&open(copy_of(directory.path()).path())), [Some(2); 4], "after a crash");
     write("a03", "a04");
     engine.persist().unwrap();
-    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
-    engine.trees.commit(&engine.core, None).unwrap();
+    reclaim(&engine);
     assert_eq!(found(&engine), [Some(2), Some(2), Some(9), None]);
 }
 
@@ -486,8 +482,7 @@ fn a_held_range_keeps_only_the_files_that_overlap_it() {
         assert!(engine.try_ingest(Keyspace::Items, &sorted_rows(prefix, 1)).unwrap());
     }
     let held = engine.hold(Keyspace::Items, Included(b"~b63"), Excluded(b"~d00"));
-    engine.trees.tree(Keyspace::Items).major_compact(u64::MAX, WATERMARK).unwrap();
-    engine.trees.commit(&engine.core, None).unwrap();
+    reclaim(&engine);
     let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
     compact::free_tables(&engine.core);
     assert_eq!(files(), 3, "the compaction's output, and those of b and c");

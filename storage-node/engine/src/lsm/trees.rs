@@ -1,90 +1,99 @@
-//! The four trees of `lsm-tree`. They have tables only, and only background work calls them.
+//! The folders of the four trees, and the one way in which their lists of tables change. Only background work calls this.
 
-use std::ops::Bound;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use lsm_tree::config::{
-    BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy,
-    RestartIntervalPolicy,
-};
-use lsm_tree::{
-    AbstractTree as _, AnyTree, Cache, CompressionType, Config, DescriptorTable, SeqNo,
-    SequenceNumberCounter, Table,
-};
-use parking_lot::{Mutex, RwLock};
+use lsm_tree::{Cache, Checksum, DescriptorTable, SequenceNumberCounter, Table};
+use parking_lot::Mutex;
 
 use super::cut;
-use super::pacer::Pacers;
+use super::levels::Edit;
 use super::state::Core;
 use super::tables::{ColdCache, Tables};
 use crate::each::Each;
-use crate::tree::files::{io_error, table_path};
+use crate::tree::files::{io_error, table_path, version_path};
+use crate::tree::space::FILE_SIZE_BYTES;
 use crate::tree::verify::error;
-use crate::{EngineError, EngineOptions, Keyspace};
+use crate::tree::version::{self, Entry, Level};
+use crate::{EngineError, EngineOptions, KeyBounds, Keyspace};
 
-/// lsm-tree has one watermark for two things: it drops replaced rows below it, and it removes versions of the tree below it.
-/// Rows have sequence numbers below this watermark, and versions above. So every replaced row goes, because readers hold their own
-/// files. And no version goes before [`Trees::commit`] has recorded a later one.
-pub(super) const WATERMARK: SeqNo = 1 << 61;
-
-/// The most table files that are open at once.
-const OPEN_FILES_MAX: usize = 900;
 /// The size of the whole cache, divided by the part for cold reads.
 const COLD_CACHE_PART: u64 = 16;
 
-pub(super) struct Trees {
-    root: PathBuf,
-    cold: ColdCache,
-    trees: Each<(AnyTree, Arc<Pacers>)>,
-    /// Numbers the versions of all trees.
-    versions: SequenceNumberCounter,
-    /// Numbers the flushes. All rows of a flush have the same sequence number.
-    pub(super) flushes: SequenceNumberCounter,
-    /// Shared during each flush and ingestion, whose files belong to no version until it ends.
-    pub(super) flushing: RwLock<()>,
-    /// Held while the trees may disagree, and until the cut is recorded.
-    pub(super) committing: Mutex<()>,
+/// The disk as the engine sees it. Tests scale it down.
+#[derive(Clone)]
+pub(super) struct Disk {
+    /// The size at which a table ends. The sizes of levels and compactions follow from it.
+    pub(super) file_bytes: u64,
+    pub(super) free_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
-/// The output of a flush.
-pub(super) struct Flushed {
-    pub(super) tables: Each<Vec<Table>>,
-    /// How many sealed memtables it replaces.
-    pub(super) memtables: usize,
+impl Disk {
+    pub(super) fn of(directory: &Path) -> Self {
+        let directory = directory.to_owned();
+        // A file system that reports no size still reports a full disk at a write.
+        let free_bytes = move || {
+            let disk = rustix::fs::statvfs(&directory);
+            disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+        };
+        Self { file_bytes: FILE_SIZE_BYTES, free_bytes: Arc::new(free_bytes) }
+    }
+
+    /// Returns the free space that a compaction may use. The rest is for the next flush and cut, whose failure would stop the node.
+    pub(super) fn usable_bytes(&self, core: &Core) -> u64 {
+        (self.free_bytes)()
+            .saturating_sub(self.file_bytes / 16 + core.view().unflushed_size_bytes())
+    }
+}
+
+pub(super) struct Trees {
+    root: PathBuf,
+    pub(super) disk: Disk,
+    pub(super) cache: Arc<Cache>,
+    cold: ColdCache,
+    pub(super) table_ids: Each<SequenceNumberCounter>,
+    /// Numbers the flushes. All rows of a flush have the same sequence number.
+    pub(super) flushes: SequenceNumberCounter,
+    /// Held from the choice of tables to remove from a tree until the commit.
+    pub(super) compacting: Each<Mutex<()>>,
+    pub(super) committing: Mutex<()>,
 }
 
 /// Makes the folder of an empty tree, and returns the id of its version.
 pub(crate) fn empty(_: Keyspace, folder: &Path) -> Result<u64, EngineError> {
-    let config =
-        Config::new(folder, SequenceNumberCounter::default(), SequenceNumberCounter::default());
-    Ok(config.open().map_err(error)?.current_version().id())
+    let tables = Tables::default();
+    fs::create_dir_all(folder.join("tables"))
+        .and_then(|()| write_version(folder, &tables))
+        .map_err(io_error)?;
+    Ok(tables.version)
 }
 
-/// The layout of new tables. Young tables are short-lived and searched most, so they have larger filters and no compression.
-fn with_layout(mut config: Config, keyspace: Keyspace) -> Config {
-    // These keyspaces grow without limit. Their filters and indexes are cut into blocks of 4 KiB, which live in the cache. That includes
-    // level 0, because a table can move from there to the last level without being rewritten.
-    if matches!(keyspace, Keyspace::Items | Keyspace::Changes) {
-        config = config
-            .filter_block_partitioning_policy(PinningPolicy::all(true))
-            .index_block_partitioning_policy(PinningPolicy::all(true));
-    }
-    let filters = [
-        BloomConstructionPolicy::FalsePositiveRate(0.0001),
-        BloomConstructionPolicy::BitsPerKey(10.0),
+/// Writes the version file of `tables`, durably. It has no effect until a cut names it.
+pub(super) fn write_version(folder: &Path, tables: &Tables) -> io::Result<()> {
+    let mut file = fs::File::create(version_path(folder, tables.version))?;
+    file.write_all(&version::encode(&tables.entries())?)?;
+    file.sync_all()?;
+    cut::sync(folder)
+}
+
+/// Removes the versions and tables that a crash has left beside those of the cut.
+fn remove_orphans(folder: &Path, tables: &Tables) -> io::Result<()> {
+    let kinds = [
+        (folder.to_owned(), "v", BTreeSet::from([tables.version])),
+        (folder.join("tables"), "", tables.iter().map(Table::id).collect()),
     ];
-    let compression = [CompressionType::None, CompressionType::None, CompressionType::Lz4];
-    config
-        .data_block_restart_interval_policy(RestartIntervalPolicy::new([10, 16]))
-        .filter_policy(FilterPolicy::new(filters.map(FilterPolicyEntry::Bloom)))
-        .data_block_compression_policy(CompressionPolicy::new(compression))
-}
-
-/// lsm-tree removes the file of a replaced table when its last handle is dropped, and nothing takes that mark back.
-/// So this leaks the handles. It happens only when an engine ends.
-fn keep_files(tables: Each<Arc<Tables>>) {
-    std::mem::forget(tables);
+    for (folder, prefix, kept) in kinds {
+        // Some tools that copy a volume leave out empty folders.
+        fs::create_dir_all(&folder)?;
+        for id in cut::numbers(&folder, prefix)?.into_iter().filter(|id| !kept.contains(id)) {
+            fs::remove_file(folder.join(format!("{prefix}{id}")))?;
+        }
+    }
+    Ok(())
 }
 
 impl Trees {
@@ -92,135 +101,123 @@ impl Trees {
     pub(super) fn open(
         directory: &Path,
         options: &EngineOptions,
-        core: &Arc<Core>,
+        disk: Disk,
+        core: &Core,
     ) -> Result<Self, EngineError> {
         let root = cut::root(directory);
-        let flushes = SequenceNumberCounter::new(cut::restore(&root)? + 1);
-        let versions = SequenceNumberCounter::new(2 * WATERMARK);
+        let versions = cut::restore(&root)?;
         let cold_bytes = options.cache_size_bytes / COLD_CACHE_PART;
-        let cache = Arc::new(Cache::with_capacity_bytes(options.cache_size_bytes - cold_bytes));
-        let open_files = Arc::new(DescriptorTable::new(OPEN_FILES_MAX));
-        let trees = Each::try_new(|keyspace| {
-            let folder = cut::folder(&root, keyspace);
-            let pacers = Arc::new(Pacers::new(core, folder.clone()));
-            let config = Config::new(folder, versions.clone(), SequenceNumberCounter::default())
-                .use_cache(Arc::clone(&cache))
-                .use_descriptor_table(Some(Arc::clone(&open_files)))
-                .with_compaction_filter_factory(Some(Arc::<Pacers>::clone(&pacers)));
-            let tree = with_layout(config, keyspace).open().map_err(error)?;
-            if let AnyTree::Standard(tree) = &tree {
-                pacers.table_ids.get_or_init(|| tree.table_id_counter.clone());
-            }
-            Ok::<_, EngineError>((tree, pacers))
+        let trees = Self {
+            root,
+            disk,
+            cache: Arc::new(Cache::with_capacity_bytes(options.cache_size_bytes - cold_bytes)),
+            cold: ColdCache {
+                blocks: Arc::new(Cache::with_capacity_bytes(cold_bytes)),
+                open_files: Arc::new(DescriptorTable::new(options.open_files_max)),
+            },
+            table_ids: Each::default(),
+            flushes: SequenceNumberCounter::new(1),
+            compacting: Each::default(),
+            committing: Mutex::default(),
+        };
+        let tables = Each::try_new(|keyspace| {
+            let (version, levels) = versions.of(keyspace);
+            trees.open_tables(keyspace, *version, levels).map(Arc::new)
         })?;
-        let cold =
-            ColdCache { blocks: Arc::new(Cache::with_capacity_bytes(cold_bytes)), open_files };
-        core.publish(
-            Each::new(|keyspace| {
-                Arc::new(Tables::current(&trees.of(keyspace).0, &cold, &Tables::default()))
-            }),
-            0,
-        );
-        let (flushing, committing) = Default::default();
-        Ok(Self { root, cold, trees, versions, flushes, flushing, committing })
+        for keyspace in Keyspace::ALL {
+            remove_orphans(&trees.folder(keyspace), tables.of(keyspace)).map_err(io_error)?;
+        }
+        core.publish(tables, 0);
+        Ok(trees)
     }
 
-    pub(super) fn tree(&self, keyspace: Keyspace) -> &AnyTree {
-        &self.trees.of(keyspace).0
+    fn open_tables(
+        &self,
+        keyspace: Keyspace,
+        version: u64,
+        levels: &[Level],
+    ) -> Result<Tables, EngineError> {
+        let cold = (keyspace.code().into(), self.cold.clone());
+        Tables::open(version, levels, cold, |entry, level| {
+            let table = self.open_table(keyspace, entry, level == 0)?;
+            self.table_ids.of(keyspace).fetch_max(table.id() + 1);
+            self.flushes.fetch_max(table.get_highest_seqno() + 1);
+            Ok(table)
+        })
     }
 
-    pub(super) fn pacers(&self, keyspace: Keyspace) -> &Pacers {
-        &self.trees.of(keyspace).1
+    pub(super) fn folder(&self, keyspace: Keyspace) -> PathBuf {
+        cut::folder(&self.root, keyspace)
     }
 
-    /// Adds the tables of a flush to their trees. Then it records the newest version of each tree as the cut, and publishes it.
+    /// A table that `is_pinned` keeps its filter and index in memory, unless they are partitioned. That is for level 0, which every read searches.
+    pub(super) fn open_table(
+        &self,
+        keyspace: Keyspace,
+        entry: Entry,
+        is_pinned: bool,
+    ) -> Result<Table, EngineError> {
+        Table::recover(
+            table_path(&self.folder(keyspace), entry.id),
+            Checksum::from_raw(entry.checksum),
+            entry.sequence_offset,
+            keyspace.code().into(),
+            Arc::clone(&self.cache),
+            Some(Arc::clone(&self.cold.open_files)),
+            is_pinned,
+            is_pinned,
+        )
+        .map_err(error)
+    }
+
+    /// Applies at most one edit to each tree, records the result as the cut, and publishes it.
+    /// The new tables replace the `flushed` oldest sealed memtables.
     ///
     /// # Errors
-    /// Any error poisons the engine, because the trees may disagree.
-    pub(super) fn commit(&self, core: &Core, flushed: Option<Flushed>) -> Result<(), EngineError> {
+    /// Any error poisons the engine, because a start may then find either cut.
+    pub(super) fn commit(
+        &self,
+        core: &Core,
+        edits: Vec<(Keyspace, Edit)>,
+        flushed: usize,
+    ) -> Result<(), EngineError> {
         let _committing = self.committing.lock();
         core.check()?;
-        let memtables = flushed.as_ref().map_or(0, |flushed| flushed.memtables);
-        let registered = flushed.map_or(Ok(()), |flushed| self.register(&flushed.tables));
-        registered
-            .and_then(|()| self.record(core, memtables))
+        self.record(core, edits, flushed)
+            .map_err(io_error)
             .inspect_err(|problem| core.fail(problem))
     }
 
-    pub(super) fn register(&self, tables: &Each<Vec<Table>>) -> Result<(), EngineError> {
-        for keyspace in
-            Keyspace::ALL.into_iter().filter(|keyspace| !tables.of(*keyspace).is_empty())
-        {
-            self.tree(keyspace)
-                .register_tables(tables.of(keyspace), None, None, &[], WATERMARK)
-                .map_err(error)?;
+    fn record(&self, core: &Core, edits: Vec<(Keyspace, Edit)>, flushed: usize) -> io::Result<()> {
+        let mut tables = core.view().tables.clone();
+        let mut replaced = Vec::new();
+        for (keyspace, edit) in edits {
+            let edited = Arc::new(tables.of(keyspace).edited(edit));
+            write_version(&self.folder(keyspace), &edited)?;
+            replaced.push((keyspace, std::mem::replace(tables.of_mut(keyspace), edited)));
         }
-        Ok(())
-    }
-
-    fn record(&self, core: &Core, memtables: usize) -> Result<(), EngineError> {
-        // Read first. A compaction may add a version meanwhile, and the recorded one must then stay, too.
-        let later_versions = self.versions.get();
-        let published = core.view().tables.clone();
-        let tables = Each::new(|keyspace| {
-            let published = published.of(keyspace);
-            let current = Tables::current(self.tree(keyspace), &self.cold, published);
-            if current.version == published.version {
-                Arc::clone(published)
-            } else {
-                Arc::new(current)
+        cut::record(&self.root, &Each::new(|keyspace| tables.of(keyspace).version))?;
+        for (keyspace, old) in replaced {
+            fs::remove_file(version_path(&self.folder(keyspace), old.version))?;
+            let kept: BTreeSet<_> = tables.of(keyspace).iter().map(Table::id).collect();
+            for table in old.iter().filter(|table| !kept.contains(&table.id())) {
+                // The table's last handle removes its file.
+                table.is_deleted.store(true, Ordering::Release);
             }
-        });
-        drop(published);
-        let record = || {
-            let versions = Each::new(|keyspace| tables.of(keyspace).version);
-            cut::record(&self.root, &versions).map_err(io_error)?;
-            Keyspace::ALL.into_iter().try_for_each(|keyspace| {
-                let mut history = self.tree(keyspace).get_version_history_lock();
-                history
-                    .maintenance(&cut::folder(&self.root, keyspace), later_versions)
-                    .map_err(error)
-            })
-        };
-        // After a failure, a start may find either cut.
-        record().inspect_err(|_| keep_files(tables.clone()))?;
-        core.publish(tables, memtables);
+        }
+        core.publish(tables, flushed);
         Ok(())
     }
 
-    /// Call it before the trees are dropped. A compaction that has ended without a cut would remove its input then.
-    pub(super) fn keep_files_of_the_cut(&self, core: &Core) {
-        let published = core.view().tables.clone();
-        let is_ahead =
-            |keyspace| self.tree(keyspace).current_version().id() != published.of(keyspace).version;
-        if Keyspace::ALL.into_iter().any(is_ahead) {
-            keep_files(published);
-        }
-    }
-
-    /// Removes the tables whose rows all lie between two bounds from their tree. Waits for the running compaction.
+    /// Removes the tables whose rows all lie in `range`. Waits for the running step of a compaction.
     pub(super) fn drop_range(
         &self,
+        core: &Core,
         keyspace: Keyspace,
-        lower: Bound<&[u8]>,
-        upper: Bound<&[u8]>,
+        range: KeyBounds<'_>,
     ) -> Result<(), EngineError> {
-        self.tree(keyspace).drop_range::<&[u8], _>((lower, upper)).map_err(error)
-    }
-
-    /// Removes the output of a failed compaction, whose first file had at least the id `first`.
-    pub(super) fn remove_orphans(&self, core: &Core, keyspace: Keyspace, first: u64) {
-        let _flushing = self.flushing.write();
-        // Afterwards the published version is the only one that a start needs.
-        if self.commit(core, None).is_err() {
-            return;
-        }
-        let (view, folder) = (core.view(), cut::folder(&self.root, keyspace));
-        for id in first..self.tree(keyspace).next_table_id() {
-            // A flush may have made one of these files, and `drop_range` may have dropped it. Nobody reads such rows.
-            if view.tables.of(keyspace).iter().all(|table| table.id() != id) {
-                drop(std::fs::remove_file(table_path(&folder, id)));
-            }
-        }
+        let _compacting = self.compacting.of(keyspace).lock();
+        let edit = core.view().tables.of(keyspace).dropping(range);
+        edit.map_or(Ok(()), |edit| self.commit(core, vec![(keyspace, edit)], 0))
     }
 }

@@ -7,8 +7,6 @@ use lsm_tree::{AbstractTree as _, AnyTree, Table};
 const TOMBSTONES_MIN: u64 = 20_000;
 const TOMBSTONES_MIN_IF_SHORT: u64 = 8;
 
-/// A compaction that is expected to free this many bytes does not need `TOMBSTONES_MIN` tombstones.
-const FREED_BYTES_MIN: u64 = 8 << 20;
 /// A keyspace is compacted when its ratio of rows to tombstones falls to this. A compaction may rewrite the whole keyspace, so it
 /// should follow a number of deletions in proportion. On a disk that is short of room, fewer are enough.
 const ROWS_PER_TOMBSTONE: u64 = 4;
@@ -26,12 +24,6 @@ pub(crate) fn is_due(tombstones: u64, rows: u64, is_short: bool) -> bool {
         (TOMBSTONES_MIN, ROWS_PER_TOMBSTONE)
     };
     tombstones >= least && tombstones.saturating_mul(share) >= rows
-}
-
-/// Whether to compact tables of `size_bytes` for a few tombstones, because their rows are large.
-pub(crate) fn is_due_by_size(tombstones: u64, rows: u64, size_bytes: u64) -> bool {
-    let freed_bytes = (size_bytes / rows.max(1)).saturating_mul(tombstones);
-    freed_bytes >= FREED_BYTES_MIN && tombstones.saturating_mul(ROWS_PER_TOMBSTONE) >= rows
 }
 
 /// Returns the tombstones that a finished reclaim has left in `tree`. They are no reason for another one.
@@ -75,10 +67,6 @@ impl Trouble {
     pub(crate) fn add(&mut self) {
         self.failures += 1;
         self.resting = 1 << self.failures.min(10);
-    }
-
-    pub(crate) fn is_resting(&self) -> bool {
-        self.resting > 0
     }
 
     /// Whether to skip this look.

@@ -17,6 +17,7 @@ use crate::{conda, dependency_cache, kubernetes, nextest, python, sdks, setup, t
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
     ("STATOR_STRICT_SEEDS", "1"),
+    ("STATOR_ENGINE_SEEDS", "30"),
     ("STATOR_SIM_SEEDS", "40"),
     ("STATOR_CHURN_SEEDS", "24"),
     ("STATOR_RESHAPE_SEEDS", "32"),

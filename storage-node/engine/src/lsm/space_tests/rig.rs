@@ -1,0 +1,264 @@
+//! An engine whose disk size, time and compactions a test controls, with a map as its oracle.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use lsm_tree::compaction::Leveled;
+use lsm_tree::{
+    AbstractTree as _, AnyTree, Config, Guard as _, InternalValue, SeqNo, SequenceNumberCounter,
+    ValueType,
+};
+use rand::rngs::StdRng;
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
+use tempfile::TempDir;
+use tokio::time::Instant;
+
+use crate::each::Each;
+use crate::fixtures::key;
+use crate::lsm::compactor::Compactor;
+use crate::lsm::levels::{Edit, LAST, Target};
+use crate::lsm::output::Output;
+use crate::lsm::state::{Core, Work};
+use crate::lsm::trees::{Disk, Trees};
+use crate::lsm::{LsmEngine, compact, create, cut, empty, flush};
+use crate::{Direction, Engine as _, EngineOptions, Keyspace, WriteBatch};
+
+pub(super) const FILE_BYTES: u64 = 128 << 10;
+
+/// A volume, which outlives its engines.
+pub(super) struct Rig {
+    directory: TempDir,
+    pub(super) expected: BTreeMap<Vec<u8>, Bytes>,
+    /// The size of the disk, and the most of it that was in use since the last reset.
+    capacity: Arc<AtomicU64>,
+    peak: Arc<AtomicU64>,
+    random: StdRng,
+    noise: Bytes,
+}
+
+/// A running engine. It uses only the keyspace of items.
+pub(super) struct Node<'a> {
+    rig: &'a mut Rig,
+    pub(super) engine: &'a LsmEngine,
+    pub(super) compactor: Compactor<'a>,
+    now: Instant,
+}
+
+fn used_bytes(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory.join("trees/items/tables")).unwrap();
+    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+}
+
+/// Opens the tree of items as release 0.4 does.
+pub(super) fn open_with_lsm_tree(directory: &Path) -> AnyTree {
+    let root = cut::root(directory);
+    let version = cut::restore(&root).unwrap().of(Keyspace::Items).0;
+    let folder = cut::folder(&root, Keyspace::Items);
+    fs::write(folder.join("current"), version.to_le_bytes()).unwrap();
+    Config::new(folder, SequenceNumberCounter::new(1 << 62), SequenceNumberCounter::default())
+        .open()
+        .unwrap()
+}
+
+impl Rig {
+    pub(super) fn new() -> Self {
+        // Thousands of syncs take minutes on some disks.
+        let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        create(directory.path(), empty).unwrap();
+        let mut random = StdRng::seed_from_u64(1);
+        let mut noise = vec![0; 1 << 18];
+        random.fill_bytes(&mut noise);
+        let capacity = Arc::new(AtomicU64::new(u64::MAX));
+        Self {
+            directory,
+            expected: BTreeMap::new(),
+            capacity,
+            peak: Arc::default(),
+            random,
+            noise: noise.into(),
+        }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Starts the engine for `work`, and compares it with the oracle before and after.
+    pub(super) fn run(&mut self, work: impl FnOnce(&mut Node<'_>)) {
+        let (path, capacity, peak) =
+            (self.path().to_owned(), self.capacity.clone(), self.peak.clone());
+        let free_bytes = Arc::new(move || {
+            let used = used_bytes(&path);
+            peak.fetch_max(used, Relaxed);
+            capacity.load(Relaxed).saturating_sub(used)
+        });
+        let options = EngineOptions::default();
+        let core = Arc::new(Core::new(&options));
+        let trees =
+            Trees::open(self.path(), &options, Disk { file_bytes: FILE_BYTES, free_bytes }, &core);
+        let mut engine = LsmEngine { core, trees: Arc::new(trees.unwrap()), threads: Vec::new() };
+        engine.spawn("flush", flush::run).unwrap();
+        let compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
+        let mut node = Node { rig: self, engine: &engine, compactor, now: Instant::now() };
+        node.compare();
+        work(&mut node);
+        engine.persist().unwrap();
+        node.compare();
+    }
+
+    /// Compacts and reads the items with the code of release 0.4.
+    pub(super) fn roll_back(&self) {
+        let tree = open_with_lsm_tree(self.path());
+        for _ in 0..3 {
+            let strategy = Leveled::default().with_table_target_size(FILE_BYTES);
+            tree.compact(Arc::new(strategy), 1 << 61).unwrap();
+        }
+        let rows = tree.iter(SeqNo::MAX, None).map(|row| row.into_inner().unwrap());
+        assert!(
+            rows.map(|(key, value)| (key.to_vec(), Bytes::from(value))).eq(self.expected.clone())
+        );
+        let mut versions = Each::default();
+        *versions.of_mut(Keyspace::Items) = tree.current_version().id();
+        cut::record(&cut::root(self.path()), &versions).unwrap();
+    }
+}
+
+impl Node<'_> {
+    pub(super) fn put(&mut self, table: u8, number: u64, size_bytes: usize) {
+        let start = self.rig.random.random_range(0..self.rig.noise.len() - size_bytes);
+        let value = self.rig.noise.slice(start..start + size_bytes);
+        let mut batch = WriteBatch::new();
+        batch.put(Keyspace::Items, key(table, number), value.clone());
+        self.rig.expected.insert(key(table, number), value);
+        self.write(batch);
+    }
+
+    pub(super) fn delete(&mut self, table: u8, number: u64) {
+        let mut batch = WriteBatch::new();
+        batch.delete(Keyspace::Items, key(table, number));
+        self.rig.expected.remove(&key(table, number));
+        self.write(batch);
+    }
+
+    /// Adds one table to a level, as earlier compactions may have left it. A row of size zero is a tombstone.
+    /// Later calls must name the same level or earlier ones.
+    pub(super) fn lay(&mut self, level: usize, rows: impl IntoIterator<Item = (u8, u64, usize)>) {
+        let LsmEngine { core, trees, .. } = self.engine;
+        let mut output = Output::new(core, trees, Keyspace::Items, Work::Flush);
+        let sequence = trees.flushes.next();
+        for (table, number, size_bytes) in rows {
+            let (key, value) = (key(table, number), self.rig.noise.slice(..size_bytes));
+            let kind = if size_bytes == 0 {
+                self.rig.expected.remove(&key);
+                ValueType::Tombstone
+            } else {
+                self.rig.expected.insert(key.clone(), value.clone());
+                ValueType::Value
+            };
+            output.write(InternalValue::from_components(key, value, sequence, kind)).unwrap();
+        }
+        let target = if level == 0 { Target::Newest } else { Target::Level(level) };
+        let edit = Edit { target, ..Edit::adding(output.finish().unwrap()) };
+        trees.commit(core, vec![(Keyspace::Items, edit)], 0).unwrap();
+    }
+
+    pub(super) fn drop_table(&mut self, table: u8) {
+        let (lower, upper) = (Included(&[table][..]), Excluded(&[table + 1][..]));
+        self.engine.drop_files(Keyspace::Items, lower, upper).unwrap();
+        let mut batch = WriteBatch::new();
+        for row in self.engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
+            batch.delete(Keyspace::Items, row.unwrap().0);
+        }
+        self.rig.expected.retain(|key, _| key[0] != table);
+        self.write(batch);
+    }
+
+    /// Flushes a full memtable, and then compacts for a few steps only. So flushes and restarts fall within compactions.
+    fn write(&mut self, batch: WriteBatch) {
+        self.engine.write(batch).unwrap();
+        if self.engine.core.view().unflushed_size_bytes() > FILE_BYTES / 2 {
+            self.engine.persist().unwrap();
+            self.now += Duration::from_secs(60);
+            for _ in 0..self.rig.random.random_range(0..4) + self.level_0_runs() {
+                self.step();
+            }
+        }
+    }
+
+    /// Takes a step, and checks that it stays within the reserve that the engine has asked for.
+    pub(super) fn step(&mut self) -> bool {
+        let allowed = self.used_bytes() + self.engine.compaction_size_bytes() + FILE_BYTES / 2;
+        let free_bytes = (self.engine.trees.disk.free_bytes)();
+        self.engine
+            .set_short_of_room(free_bytes < self.engine.compaction_size_bytes() + 2 * FILE_BYTES);
+        self.rig.peak.store(0, Relaxed);
+        let has_worked = self.compactor.step(self.now);
+        assert!(
+            self.rig.peak.load(Relaxed).max(self.used_bytes()) <= allowed,
+            "beyond the reserve"
+        );
+        compact::free_tables(&self.engine.core);
+        has_worked
+    }
+
+    pub(super) fn pass_seconds(&mut self, seconds: u64) {
+        self.now += Duration::from_secs(seconds);
+        assert!((0..2_000).any(|_| !self.step()), "compactions do not end");
+    }
+
+    /// Lets five minutes pass. Then the disk use must be within its bound, and the engine must be idle.
+    pub(super) fn settle(&mut self) {
+        (0..5).for_each(|_| self.pass_seconds(60));
+        let live: usize =
+            self.rig.expected.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let used = self.used_bytes();
+        assert!(used <= 2 * live as u64 + FILE_BYTES / 4, "{used} bytes for {live}");
+        let files = self.engine.files().len() as u64;
+        assert!(files <= 40 + 8 * used / FILE_BYTES, "{files} files for {used} bytes");
+        let written = self.engine.trees.table_ids.of(Keyspace::Items).get();
+        self.now += Duration::from_secs(86_400);
+        assert!(!self.step(), "an idle engine compacts");
+        assert_eq!(self.engine.trees.table_ids.of(Keyspace::Items).get(), written);
+    }
+
+    /// Resizes the disk, as other files on it would.
+    pub(super) fn leave_free(&mut self, bytes: u64) {
+        self.engine.persist().unwrap();
+        self.rig.capacity.store(self.used_bytes() + bytes, Relaxed);
+    }
+
+    pub(super) fn is_short(&self) -> bool {
+        self.engine.core.is_short()
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        used_bytes(self.rig.path())
+    }
+
+    pub(super) fn level_0_runs(&self) -> usize {
+        self.engine.core.view().tables.of(Keyspace::Items).level_0_runs()
+    }
+
+    pub(super) fn levels_in_use(&self) -> usize {
+        let view = self.engine.core.view();
+        (1..=LAST).filter(|level| view.tables.of(Keyspace::Items).level_bytes(*level) > 0).count()
+    }
+
+    fn compare(&self) {
+        let rows = self.engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward);
+        let rows = rows.map(Result::unwrap).map(|(key, value)| (key.to_vec(), value));
+        assert!(rows.eq(self.rig.expected.clone()), "the engine differs from the oracle");
+        for (key, value) in &self.rig.expected {
+            assert!(
+                self.engine.get(Keyspace::Items, key).unwrap().as_ref() == Some(value),
+                "{key:?}"
+            );
+        }
+    }
+}
