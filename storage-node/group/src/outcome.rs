@@ -75,6 +75,10 @@ fn encode<T: Serialize>(outcome: &T) -> Bytes {
 }
 
 fn decode<T: DeserializeOwned>(remembered: &[u8]) -> Result<T, Refusal> {
+    // Replication keeps a large outcome only for some seconds.
+    if remembered.is_empty() {
+        return Err(Refusal::Unknown);
+    }
     let body = remembered.strip_prefix(&[OUTCOME_VERSION]);
     let outcome = body.and_then(|body| postcard::from_bytes(body).ok());
     outcome.ok_or_else(|| {

@@ -51,6 +51,7 @@ use crate::resources::Resources;
 use crate::rpc::Links;
 use crate::snapshot::outbox::Outbox;
 use crate::state::index_snapshots::Meetings;
+use crate::state::outcomes::RecentOutcomes;
 use crate::state::progress::Progress;
 use crate::state::remembered::outcome_at;
 use crate::state_machine::Raft;
@@ -76,6 +77,7 @@ struct Inner {
     engine: Arc<dyn Engine>,
     data: Arc<dyn GroupData>,
     meetings: Arc<Meetings>,
+    outcomes: Arc<RecentOutcomes>,
     progress: Arc<Progress>,
     log: GroupLogStorage,
     outbox: Arc<Outbox>,
@@ -128,6 +130,7 @@ impl GroupHandle {
             engine: resources.engine.clone(),
             data: resources.data.clone(),
             meetings,
+            outcomes: resources.outcomes.clone(),
             progress,
             log,
             outbox,
@@ -337,13 +340,13 @@ impl GroupHandle {
                 .is_some_and(|Leadership { term }| !self.inner.lease.is_given_up(term))
     }
 
-    /// The outcome of a request that took effect, if the group still remembers it.
+    /// The outcome of a request that took effect, if the group still remembers it. A large outcome is empty after some seconds.
     /// Conclusive only on a leader, under the latch of the request's item.
     #[must_use]
     pub fn remembered(&self, request: RequestId) -> Option<Bytes> {
         let place = self.inner.progress.remembered().place(request)?;
         match outcome_at(&*self.inner.engine, self.inner.group, place, request) {
-            Ok(outcome) => outcome,
+            Ok(stored) => Some(self.inner.outcomes.resolve(self.inner.group, request, stored?)),
             Err(error) => {
                 // The request would be evaluated again, and its condition could fail because of its own effect.
                 self.inner.has_forgotten.store(true, Ordering::Release);

@@ -15,6 +15,7 @@ use crate::peers::prober::Prober;
 use crate::rpc::{Links, Transport};
 use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
+use crate::state::outcomes::RecentOutcomes;
 use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Ticker, Timing};
 
 /// See the module head. Clones share everything.
@@ -25,6 +26,9 @@ pub(crate) struct Resources {
     /// Applies log entries to the engine.
     pub(crate) writer: EngineWriter,
     pub(crate) checkpoint: Arc<Checkpoint>,
+    pub(crate) outcomes: Arc<RecentOutcomes>,
+    /// Held by the one group that sheds its old outcomes.
+    pub(crate) shedding: Arc<tokio::sync::Mutex<()>>,
     pub(crate) data: Arc<dyn GroupData>,
     /// Holds the log, and the snapshots that the node receives.
     pub(crate) directory: Arc<dyn LogDirectory>,
@@ -69,6 +73,8 @@ impl Resources {
             node: node_id,
             prober: Arc::new(prober),
             levels: Arc::default(),
+            outcomes: Arc::default(),
+            shedding: Arc::default(),
             writer: EngineWriter::start(engine.clone(), execution, &owner),
             checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),
             engine,

@@ -22,7 +22,6 @@ use crate::Execution;
 use crate::command::LogCommand;
 use crate::entry::{LogPosition, Members};
 use crate::ids::{GroupId, RequestId};
-use crate::metrics::ReplicationMetrics;
 use crate::raft::{
     RaftLogId, RaftSnapshot, RaftSnapshotMeta, RaftStoredMembership, Reply, Types, from_log_id,
     from_membership, to_log_id, to_membership,
@@ -37,6 +36,7 @@ use crate::state::index_snapshots::Meetings;
 use crate::state::progress::Progress;
 use crate::state::remembered::{Remembered, RememberedRequests, outcome_at};
 use crate::state::rows::{AppliedState, Installing};
+use crate::state::shedding;
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
@@ -119,6 +119,9 @@ impl StateMachine {
         };
         installer.resume().await?;
         let state = load(&*resources.engine, group, &progress).map_err(io::Error::other)?;
+        if state.applied.is_some() {
+            shedding::start(resources, group, progress.clone());
+        }
         let (resources, writer) = (resources.clone(), progress.writer());
         Ok(Self {
             group,
@@ -198,17 +201,20 @@ impl StateMachine {
         let mut row =
             Remembered { log_index, hlc: Hlc::ZERO, requests: Vec::with_capacity(commands.len()) };
         let (mut replies, mut ordinals) = (Vec::with_capacity(commands.len()), 0..=u16::MAX);
+        let outcomes = &self.resources.outcomes;
         for command in commands {
             // Entries of another leader came in between, so the command was evaluated on data that may have changed.
             let reply = if command.evaluation_term != term {
                 Reply::NotExecuted
             } else {
                 self.first_outcome(staged, &row, command.request_id)?
+                    .map(|stored| outcomes.resolve(self.group, command.request_id, stored))
                     .map_or(Reply::Applied, Reply::Repeated)
             };
             if reply == Reply::Applied {
                 row.hlc = row.hlc.max(command.hlc);
-                row.requests.push((command.request_id, command.outcome));
+                let stored = outcomes.to_stored(self.group, command.request_id, command.outcome);
+                row.requests.push((command.request_id, stored));
                 staged
                     .add(
                         &*self.resources.engine,
@@ -263,7 +269,9 @@ impl StateMachine {
         }
         counters.write_into(&mut batch);
         batch.put(Keyspace::System, AppliedState::key(self.group), self.state.encode());
+        let ring = self.progress.ring.lock().await;
         self.resources.writer.write(batch).await.map_err(io::Error::other)?;
+        drop(ring);
         self.meetings.written(self.applied_index().unwrap_or_default(), &*self.resources.engine);
         self.resources.metrics.applied_entries.inc_by(entries as u64);
         self.resources.metrics.applied_commands.inc_by(commands as u64);
@@ -360,7 +368,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let install = Install {
             installer: self.installer.clone(),
             progress: self.progress.clone(),
-            metrics: self.resources.metrics.clone(),
+            resources: self.resources.clone(),
             _writer: self.progress.writer(),
         };
         let owner = self.resources.owner.clone();
@@ -428,17 +436,20 @@ fn load(
 struct Install {
     installer: Installer,
     progress: Arc<Progress>,
-    metrics: ReplicationMetrics,
+    resources: Resources,
     _writer: TaskTrackerToken,
 }
 
 impl Install {
     async fn run(self, mark: &Installing) -> io::Result<AppliedState> {
+        // Waits for a running step of the shedding. Its next step sees the install, and ends the pass.
+        drop(self.progress.ring.lock().await);
         self.installer.install(mark).await?;
         let Installer { engine, group, .. } = &self.installer;
         let state = load(&**engine, *group, &self.progress).map_err(io::Error::other)?;
         self.progress.set_installing(false);
-        self.metrics.snapshots_installed.inc();
+        self.resources.metrics.snapshots_installed.inc();
+        shedding::start(&self.resources, *group, self.progress.clone());
         Ok(state)
     }
 }

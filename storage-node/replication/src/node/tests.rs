@@ -203,6 +203,35 @@ async fn a_command_counts_once_and_only_in_its_term() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_outcome_stays_off_the_disk_and_its_request_still_counts_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Arc::new(MemoryEngine::new());
+    let large = Bytes::from(vec![7; 100_000]);
+    // A restart loses the outcome, and keeps the id.
+    for expected in [large.clone(), Bytes::new()] {
+        let owner = TaskOwner::new("test");
+        let group =
+            start(directory.path(), engine.clone(), ReplicationMetrics::default(), &owner).await;
+        let term = group.leadership().unwrap().term;
+        let request = || LogCommand { outcome: large.clone(), ..command(&group, 7, term) };
+        group.propose(request(), soon()).await.unwrap();
+        let retry = group.propose(request(), soon()).await.unwrap();
+        assert!(
+            retry.repeated.as_ref() == Some(&expected)
+                && group.remembered(RequestId(7)) == Some(expected)
+        );
+        owner.shutdown(Duration::from_secs(5)).await;
+    }
+    let rows = engine.scan(
+        Keyspace::System,
+        Bound::Unbounded,
+        Bound::Unbounded,
+        stator_engine::Direction::Forward,
+    );
+    assert!(rows.map(|row| row.unwrap().1.len()).sum::<usize>() < 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_clock_ascends_through_a_restart_and_all_is_there() {
     let directory = tempfile::tempdir().unwrap();
     let engine = Arc::new(MemoryEngine::crashable());

@@ -22,6 +22,7 @@ use crate::ids::GroupId;
 use crate::log::Keeper;
 use crate::resources::Resources;
 use crate::state::checkpoint::Checkpoint;
+use crate::state::outcomes::RecentOutcomes;
 use crate::{Execution, Ticker, Timing};
 
 /// How often the task looks at how much was applied and written.
@@ -34,6 +35,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(120);
 pub(crate) struct Upkeep {
     groups: Groups,
     checkpoint: Arc<Checkpoint>,
+    outcomes: Arc<RecentOutcomes>,
     keeper: Keeper,
     timing: Timing,
     ticker: Ticker,
@@ -71,6 +73,7 @@ impl Upkeep {
         let mut upkeep = Self {
             groups,
             checkpoint: resources.checkpoint.clone(),
+            outcomes: resources.outcomes.clone(),
             keeper,
             timing: resources.timing.clone(),
             ticker: resources.ticker,
@@ -102,6 +105,7 @@ impl Upkeep {
                 debug_assert!(group.has_places_in_order(), "{}: {:?}", group.id(), group.status());
                 group.outbox().expire();
             }
+            self.outcomes.expire();
             self.cut().await;
         }
     }

@@ -1,6 +1,7 @@
 //! What a group's state machine tells the rest of the node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ pub(crate) struct Progress {
     caught_up: AtomicBool,
     /// The requests that took effect lately. The state machine and those who evaluate lock it for moments.
     remembered: Mutex<RememberedRequests>,
+    /// Held while rows of remembered requests are written, so that [`super::shedding`] never replaces a newer row.
+    pub(crate) ring: Arc<tokio::sync::Mutex<()>>,
     /// The number of records appended under each prefix since the last [`Self::take_appended`].
     appended: Mutex<BTreeMap<Bytes, u64>>,
     appended_some: Notify,
@@ -63,6 +66,7 @@ impl Progress {
             installing: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
             remembered: Mutex::default(),
+            ring: Arc::default(),
             appended: Mutex::default(),
             appended_some: Notify::new(),
             leader_heard: Mutex::new(None),

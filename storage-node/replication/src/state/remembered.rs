@@ -43,7 +43,7 @@ pub(crate) struct Remembered {
     pub(crate) log_index: u64,
     /// The latest timestamp of the requests.
     pub(crate) hlc: Hlc,
-    /// Each with its answer, which is given again when the request is repeated.
+    /// Each with its answer for a retry. A large answer is empty here, see [`super::outcomes`].
     pub(crate) requests: Vec<(RequestId, Bytes)>,
 }
 
