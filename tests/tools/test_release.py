@@ -149,10 +149,10 @@ def test_the_published_chart_and_compose_file_name_images_for_both_processors(pa
         manifests = json.loads(crane("manifest", reference))["manifests"]
         assert [manifest["platform"]["architecture"] for manifest in manifests] == ["amd64", "arm64"]
 
-    readme = (ROOT / "README.md").read_text().replace("ghcr.io/OWNER/NAME", prefix)
-    assert re.search(rf"^docker run .* {re.escape(references[3])}$", readme, re.M)
-    assert f"helm install stator {' '.join(chart[:3])}\n" in readme
-    [archive] = re.findall(rf"/releases/download/v{VERSION}/(\S+)", readme)
+    manual = (ROOT / "docs/internals/releasing.md").read_text().replace("ghcr.io/OWNER/NAME", prefix)
+    assert re.search(rf"^docker run .* {re.escape(references[3])}$", manual, re.M)
+    assert f"helm install stator {' '.join(chart[:3])}\n" in manual
+    [archive] = re.findall(rf"/releases/download/v{VERSION}/(\S+)", manual)
     assert (assets / archive).is_file()
 
     [release] = programs.calls(f"gh release create v{VERSION} --repo Some-One/Fork --verify-tag")

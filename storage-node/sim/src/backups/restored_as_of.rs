@@ -506,6 +506,13 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
 }
 
 #[test]
+fn one_history_keeps_the_invariants() {
+    let violations = simulate(run(2, None));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
     let asked = std::env::var("STATOR_RESTORE_SEEDS").ok();
     let seeds = asked.map_or(SEEDS, |seeds| seeds.parse().unwrap());

@@ -411,6 +411,12 @@ fn assert_holds(seeds: impl Iterator<Item = u64>) {
 }
 
 #[test]
+fn one_history_keeps_the_invariants() {
+    assert_holds(0..1);
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
 fn all_that_is_offered_restores_exactly() {
     let seeds = std::env::var("STATOR_STORE_SEEDS").map_or(10, |seeds| seeds.parse().unwrap());
     assert_holds(0..seeds);

@@ -68,6 +68,13 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
 }
 
 #[test]
+fn one_history_keeps_the_invariants() {
+    let (violations, _) = simulate(run(0, None));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
     let first = number_in("STATOR_CHURN_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();

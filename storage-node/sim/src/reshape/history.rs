@@ -399,6 +399,13 @@ pub(super) fn number_in(variable: &str) -> Option<u64> {
 }
 
 #[test]
+fn one_history_keeps_the_invariants() {
+    let (violations, _) = simulate(run(0, None));
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
 fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
     let first = number_in("STATOR_RESHAPE_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();

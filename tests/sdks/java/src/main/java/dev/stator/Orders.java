@@ -23,7 +23,7 @@ import software.amazon.awssdk.services.dynamodb.model.TransactWriteItem;
 import software.amazon.awssdk.services.dynamodb.model.TransactionCanceledException;
 import software.amazon.awssdk.services.dynamodb.model.WriteRequest;
 
-/** The AWS SDK for Java 2.x against the endpoint in AWS_ENDPOINT_URL: see docs/internals/testing.md. */
+/** The AWS SDK for Java 2.x against the endpoint in AWS_ENDPOINT_URL: see docs/internals/long-tests.md. */
 public final class Orders {
     private static final String TABLE = "sdk-java-" + ProcessHandle.current().pid();
 

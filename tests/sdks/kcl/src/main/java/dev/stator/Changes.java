@@ -32,7 +32,7 @@ import software.amazon.kinesis.metrics.NullMetricsFactory;
 
 /**
  * The Kinesis Client Library, with the adapter for DynamoDB Streams, against the endpoint in AWS_ENDPOINT_URL: see
- * docs/internals/testing.md. The only argument is the number of seconds over which the writes are spread, 0 by default.
+ * docs/internals/long-tests.md. The only argument is the number of seconds over which the writes are spread, 0 by default.
  * Do not run it through a cache. The library scans its own tables for changes, which a cache may hide for minutes.
  */
 public final class Changes {
