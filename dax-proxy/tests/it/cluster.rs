@@ -187,6 +187,7 @@ async fn a_replica_is_promoted_when_the_primary_is_cut_off() {
 
 /// When the lease has run out there are no hits, but every request is answered.
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn without_the_lease_every_node_serves_from_the_store() {
     let cluster = Nodes::start(3, Election::Lease).await;
     cluster.ready(&[0, 1, 2]).await;
@@ -209,6 +210,7 @@ async fn without_the_lease_every_node_serves_from_the_store() {
 
 /// A write that was sent without a primary is settled with the primary that there is when it ends.
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_write_that_outlives_the_absence_of_a_primary_is_settled_with_the_next() {
     let cluster = Nodes::start(3, Election::Lease).await;
     cluster.ready(&[0, 1, 2]).await;
@@ -320,6 +322,7 @@ async fn a_promoted_replica_is_warm_and_warms_the_others() {
 
 /// If the primary has gone on without a replica, that one cannot take over with its entries.
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_replica_that_was_left_behind_takes_over_with_nothing() {
     let cluster = Nodes::start(2, Election::Lease).await;
     cluster.ready(&[0, 1]).await;

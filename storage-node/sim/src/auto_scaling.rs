@@ -98,6 +98,7 @@ fn the_writes_of_all_nodes_scale_out() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn nothing_scales_in_while_a_node_is_silent() {
     simulate(async {
         let nodes = start(FormatLevel::AUTO_SCALING, 100).await;
@@ -114,6 +115,7 @@ fn nothing_scales_in_while_a_node_is_silent() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_action_fires_once_in_each_period_while_leaders_crash() {
     simulate(async {
         let mut nodes = start(FormatLevel::AUTO_SCALING, 2).await;

@@ -240,6 +240,7 @@ fn a_commit_waits_for_a_missing_key_only_in_that_table() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_is_cut_off_closes_only_tables_under_customer_keys() {
     simulate(async {
         let nodes = with_master_key(FormatLevel::ENCRYPTION).await;

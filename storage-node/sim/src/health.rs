@@ -87,6 +87,7 @@ async fn check(expected: UnfitReason, set_fault: impl Fn(&TestNodes, bool)) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_with_a_slow_disk_gives_way() {
     simulate(async {
         check(UnfitReason::Disk, |nodes, is_slow| {
@@ -98,6 +99,7 @@ fn a_node_with_a_slow_disk_gives_way() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_whose_disk_hangs_gives_way() {
     simulate(async {
         check(UnfitReason::Disk, |nodes, hangs| {
@@ -112,6 +114,7 @@ fn a_node_whose_disk_hangs_gives_way() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_nobody_can_call_gives_way() {
     simulate(async {
         check(UnfitReason::Network, |nodes, is_cut| {
@@ -123,6 +126,7 @@ fn a_node_that_nobody_can_call_gives_way() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_one_other_cannot_reach_gives_way() {
     simulate(async {
         check(UnfitReason::Network, |nodes, is_cut| {
@@ -134,6 +138,7 @@ fn a_node_that_one_other_cannot_reach_gives_way() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn no_write_waits_two_seconds_when_a_leader_falls_silent() {
     simulate(async {
         for seed in 0..6 {

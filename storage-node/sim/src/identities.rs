@@ -32,6 +32,7 @@ fn held(nodes: &TestNodes) -> Option<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_is_cut_off_trusts_its_identities_for_the_stated_time() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::ACCESS, 1, Upkeep::default()).await;

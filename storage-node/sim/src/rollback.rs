@@ -136,6 +136,7 @@ async fn a_lagging_witness_and_an_old_volume(guarding: Guarding) -> World {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_peer_that_has_restarted_keeps_an_old_volume_out_until_it_is_refilled() {
     simulate(async {
         let world = a_lagging_witness_and_an_old_volume(Guarding::On).await;
@@ -208,6 +209,7 @@ async fn a_choice_and_a_crash_of_the_newest_node() -> World {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn snapshots_of_all_volumes_erase_nothing_and_continue_from_the_newest() {
     simulate(async {
         let world = a_choice_and_a_crash_of_the_newest_node().await;
@@ -217,6 +219,7 @@ fn snapshots_of_all_volumes_erase_nothing_and_continue_from_the_newest() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_cluster_that_loses_the_chosen_state_says_so_and_can_choose_again() {
     simulate(async {
         let world = a_choice_and_a_crash_of_the_newest_node().await;
@@ -254,6 +257,7 @@ async fn two_histories() -> World {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_only_witness_returns_and_its_history_is_chosen() {
     simulate(async {
         let world = two_histories().await;
@@ -263,6 +267,7 @@ fn the_only_witness_returns_and_its_history_is_chosen() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_misses_the_choice_of_the_other_history_is_refilled() {
     simulate(async {
         let world = two_histories().await;
@@ -274,6 +279,7 @@ fn a_node_that_misses_the_choice_of_the_other_history_is_refilled() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_finds_a_rollback_between_two_versions() {
     simulate(async {
         let world = World::begin(Guarding::On).await;

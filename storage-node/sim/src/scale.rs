@@ -168,6 +168,7 @@ fn counts<T: Ord>(values: impl IntoIterator<Item = T>) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_work_of_a_node_stays_bounded_through_a_doubling_and_the_loss_of_a_zone() {
     let nodes: u64 = std::env::var("STATOR_MODEL_NODES").map_or(16, |count| count.parse().unwrap());
     let mut model = Model {

@@ -21,6 +21,7 @@ async fn booked_reads(node: &Database) -> f64 {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn units_count_once_although_answers_are_lost_and_leaders_change() {
     for seed in 0..2 {
         simulate(async {
@@ -55,6 +56,7 @@ fn units_count_once_although_answers_are_lost_and_leaders_change() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_books_within_a_minute_and_then_an_idle_cluster_logs_nothing() {
     simulate(async {
         let slow = Surroundings { heartbeat: Duration::from_secs(1), ..Surroundings::default() };

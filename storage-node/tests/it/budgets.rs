@@ -51,6 +51,7 @@ async fn cost(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn requests_stay_within_their_budgets() {
     let (cluster, client) = Cluster::with_orders().await;
     let put: fn(u32) -> Value = |number| json!({"TableName": "orders", "Item": pk(number)});

@@ -147,6 +147,7 @@ async fn put(client: &Client, through: &Member, keys: std::ops::Range<u32>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_clock_that_is_an_hour_ahead_does_no_harm() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = start(folder.path(), [0, 0, HOUR]).await;

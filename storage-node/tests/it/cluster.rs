@@ -31,6 +31,7 @@ async fn every_node_is_a_router() {
 /// The third node, which leads some groups, is killed and comes back, while clients increment through the other two. All
 /// acknowledged increments are counted, and writes resume within five seconds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn writes_go_on_when_a_leader_is_killed() {
     let (mut cluster, client) = Cluster::with_orders().await;
     let victim = cluster.leader_of(&client, 0, 1).await.unwrap();

@@ -48,6 +48,7 @@ async fn idle_clients(node: &Process) -> Vec<TcpStream> {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn idle_clients_leave_descriptors_for_flushes() {
     let (_directory, mut node, client) = start("-n 256").await;
     let _idle = idle_clients(&node).await;

@@ -141,6 +141,7 @@ async fn put_and_get(client: &Client, cluster: &Cluster, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn formats_are_raised_when_every_node_knows_them_and_then_older_programs_do_not_start() {
     let (mut cluster, client) = Cluster::with_orders().await;
     let newest = format!("knows format levels up to {}", FormatLevel::NEWEST);
@@ -186,6 +187,7 @@ async fn formats_are_raised_when_every_node_knows_them_and_then_older_programs_d
 
 /// The catalog demands the level while one node is away. Then all nodes stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_raise_that_a_crash_interrupts_waits_for_the_last_node() {
     let (mut cluster, client) = Cluster::with_orders().await;
     let mut raised = Vec::new();

@@ -239,6 +239,7 @@ async fn one_of_three_nodes_recovers_or_is_repaired_after_a_clean_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn one_of_three_nodes_recovers_or_is_repaired_after_a_kill() {
     harm_one_of_three(Stop::Kill).await;
 }
@@ -271,6 +272,7 @@ async fn an_incomplete_volume_neither_votes_nor_is_erased_while_a_peer_is_away()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_log_and_an_engine_that_went_back_together_make_no_majority() {
     let ((mut cluster, client), earlier) =
         (Cluster::with_orders().await, tempfile::tempdir().unwrap());

@@ -26,6 +26,7 @@ fn move_item(writer: usize, count: u64) -> (&'static str, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn an_index_that_is_added_under_load_ends_as_its_table() {
     let (cluster, client) = Cluster::with_orders().await;
     let port = cluster.nodes[1].api;

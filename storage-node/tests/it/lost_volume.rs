@@ -129,6 +129,7 @@ async fn wait_whole(client: &Client, cluster: &Cluster, new: (usize, u64, u64)) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_node_that_has_lost_its_volume_is_replaced_and_the_next_loss_costs_nothing() {
     let (mut cluster, client) = Cluster::with_orders().await;
     for at in 0..ITEMS {

@@ -82,6 +82,7 @@ async fn check_refill(mut cluster: Cluster, client: &Client, items: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_node_with_an_old_copy_of_its_volume_is_refilled() {
     let (mut cluster, client) = Cluster::with_orders().await;
     let old = copy(&cluster, 2, true);
@@ -119,6 +120,7 @@ async fn a_copy_waits_for_the_only_peer_that_knows_a_later_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn copies_of_all_volumes_wait_for_one_command() {
     let (mut cluster, client) = Cluster::with_orders().await;
     let mut copies = Vec::new();

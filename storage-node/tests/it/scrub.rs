@@ -113,6 +113,7 @@ async fn wait_repaired(client: &Client, cluster: &Cluster, incarnation: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_flipped_bit_is_found_reported_and_repaired_while_clients_write() {
     let (cluster, client) = filled_cluster().await;
     let file = file_of_items(&cluster.data_dir(2)).await;
@@ -135,6 +136,7 @@ async fn a_flipped_bit_is_found_reported_and_repaired_while_clients_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_replica_that_differs_is_not_read_and_is_kept_until_the_others_are_whole() {
     let (mut cluster, client) = filled_cluster().await;
     file_of_items(&cluster.data_dir(2)).await;
@@ -216,6 +218,7 @@ async fn a_read_that_meets_damage_begins_a_repair_that_outlasts_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_node_whose_engine_does_not_open_is_repaired() {
     let (mut cluster, client) = filled_cluster().await;
     let file = file_of_items(&cluster.data_dir(2)).await;
@@ -248,6 +251,7 @@ async fn a_node_that_is_alone_keeps_everything_and_names_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn writes_deleted_tables_and_new_leaders_raise_no_alarm() {
     let cluster = Cluster::start_with_flag("--scrub-seconds=1");
     let (cluster, client) = cluster.ready_with_orders().await;

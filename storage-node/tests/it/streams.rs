@@ -70,6 +70,7 @@ fn chains(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn each_change_has_one_record_in_order_though_a_leader_is_killed() {
     let mut cluster = Cluster::start();
     let client = Arc::new(Client::signed());
@@ -184,6 +185,7 @@ async fn read_items(client: &Client, port: u16) -> BTreeMap<String, Value> {
 /// No record is missing between enabling and disabling, although clients write all the time and leaders change. A disabled
 /// stream has an end, and nothing comes after it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_stream_that_is_enabled_and_disabled_under_load_has_no_gap() {
     let (cluster, client) = Cluster::with_orders().await;
     let unrest = Unrest::start(&cluster, &client, write);

@@ -50,6 +50,7 @@ async fn consume(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_table_has_its_throughput_once_and_any_node_can_use_it() {
     let cluster = Cluster::start();
     let client = Arc::new(Client::signed());

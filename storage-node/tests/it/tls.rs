@@ -86,6 +86,7 @@ async fn a_cluster_works_under_mutual_tls_and_strangers_are_not_heard() {
 /// A member comes back with another authority's certificate, and the cluster refuses it. Once its files are right again, the
 /// cluster lets it in without a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_member_with_a_foreign_certificate_stays_out_until_its_files_are_put_right() {
     let now = SystemWallClock.now();
     let ours = CertificateAuthority::new("ours", now).unwrap();

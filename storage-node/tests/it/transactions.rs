@@ -145,6 +145,7 @@ const FREE_WITHIN: Duration = Duration::from_secs(20);
 /// A node is killed in the middle of transactions: it coordinates some, and holds items of others. Soon afterwards every item
 /// can be written again, and each transaction has taken effect as a whole or not at all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
 async fn a_killed_coordinator_leaves_nothing_locked_and_nothing_half_done() {
     let (mut cluster, client) = Cluster::with_orders().await;
     for round in 0..4_usize {

@@ -287,6 +287,7 @@ async fn crash(node: &mut Process, client: &Client) {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_bulk_put_goes_on_after_a_crash_and_ends_when_it_is_cancelled() {
     const RECORDS: u32 = 9_000;
     let (dir, mut node, client) = dev().await;

@@ -197,6 +197,7 @@ async fn a_single_node_survives_kills_with_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn a_terminated_node_hands_over_and_ends_cleanly() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -202,6 +202,7 @@ async fn wait_active(client: &Client, table: &str) {
 
 /// The reader of the change log misses no change and repeats none (invariant 3).
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn global_indexes_are_exact_after_every_kill() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
@@ -237,6 +238,7 @@ async fn global_indexes_are_exact_after_every_kill() {
 
 /// An index may be created while the table is written and nodes are killed. In the end it is as if it had always existed.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn a_backfill_goes_on_after_kills_and_ends_exact() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

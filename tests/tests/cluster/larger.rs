@@ -90,6 +90,7 @@ async fn count_up(client: &Client) -> BTreeSet<(&'static str, usize)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn seven_nodes_form_a_cluster_and_each_takes_every_request() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
@@ -123,6 +124,7 @@ async fn seven_nodes_form_a_cluster_and_each_takes_every_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn five_nodes_lose_one_without_harm_and_two_without_losing_more_than_they_must() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -36,6 +36,7 @@ async fn remove(cluster: &NodeProcesses, number: usize, through: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn a_cluster_grows_from_one_node_to_five_and_shrinks_to_three_under_load() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -170,6 +170,7 @@ async fn overload_nodes(count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "cargo xtask test --extended"]
 async fn a_node_lives_and_serves_the_others() {
     overload_nodes(1).await;
 }

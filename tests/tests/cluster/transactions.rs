@@ -17,6 +17,7 @@ const SOME_TRANSACTIONS: u64 = 40;
 
 /// Leaders are killed, and coordinators with them. Transactions stay serializable and complete, and each key linearizable.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
 async fn histories_of_transactions_are_serializable_while_leaders_are_killed() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();

@@ -4,7 +4,7 @@ use std::fs;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
 const REPLICATION: &str = "planted ticker levels rpc ids entry directory command metrics blocking runtime gate backing state snapshot raft log \
-    peers::wire peers::prober resources state_machine read_lease peers group node testing";
+    peers::wire peers::prober resources state::shedding state_machine read_lease peers group node testing";
 
 /// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.
 fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usize) {
@@ -27,7 +27,9 @@ fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usiz
 #[test]
 fn replication_has_no_circle() {
     let rank = |path: &str| {
-        let position = REPLICATION.split_whitespace().position(|module| is_in(path, module));
+        let listed =
+            REPLICATION.split_whitespace().enumerate().filter(|(_, module)| is_in(path, module));
+        let position = listed.max_by_key(|(_, module)| module.len()).map(|(position, _)| position);
         // An item of the crate's root is a re-export.
         let is_reexport = path.starts_with(char::is_uppercase);
         position

@@ -8,8 +8,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::conda;
 use crate::process::workspace_root;
+use crate::{conda, test_build};
 
 const VERSION: &str = "0.9.132";
 
@@ -40,6 +40,9 @@ pub(crate) fn of_package(package: &str) -> Result<Command> {
 
 fn run() -> Result<Command> {
     let mut command = Command::new(program()?);
-    command.current_dir(workspace_root()).args(["nextest", "run", "--locked"]);
+    command
+        .current_dir(workspace_root())
+        .envs(test_build::compiler())
+        .args(["nextest", "run", "--locked"]);
     Ok(command)
 }

@@ -59,7 +59,7 @@ const TYPED_PYTHON: [&[&str]; 2] = [
         "tests/conformance/test_vectors.py",
     ],
 ];
-const SCRIPTS: [&str; 11] = [
+const SCRIPTS: [&str; 12] = [
     "tests/kind/assemble-node",
     "tests/kind/install-engine",
     "tests/kind/run-engine",
@@ -67,6 +67,7 @@ const SCRIPTS: [&str; 11] = [
     "tests/kind/node/usr/local/bin/start-node",
     "tests/kind/pods/etcd",
     ".ci/run",
+    "tools/xtask/compiler",
     "tools/packaging/set-up",
     "tools/packaging/debian/postinst",
     "tools/packaging/debian/prerm",

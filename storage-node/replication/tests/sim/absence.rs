@@ -231,11 +231,13 @@ fn a_node_that_was_away_for_a_moment_catches_up_from_the_log() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_was_away_for_long_catches_up_with_one_snapshot_while_writes_go_on() {
     check(2, Duration::from_secs(4), None, 1);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_snapshot_that_breaks_off_goes_on_where_it_was() {
     // A few blocks have arrived by then, and most have not.
     let cut_after = BLOCK_TIME * 5;

@@ -226,6 +226,7 @@ fn a_replica_comes_back_and_no_write_is_lost() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_forgets_how_far_its_log_had_been_is_caught() {
     let violations = run(0, Bug::ForgottenFloor, Step::Returning).violations();
     let is_caught = violations.iter().any(|violation| violation.contains("invariant 2"));

@@ -144,6 +144,7 @@ fn nothing_acknowledged_is_lost_and_nothing_counts_twice_at_any_crash_point() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_log_alone_brings_back_everything_at_any_crash_point() {
     crash_at_every_point(false);
 }

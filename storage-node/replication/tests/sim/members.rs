@@ -163,6 +163,7 @@ fn a_member_is_replaced_and_then_another_one_dies_without_a_lost_write() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_group_of_one_grows_to_three_and_loses_its_first_member() {
     check(Course { first: &[1], lost: None, then: |_| set([1, 2, 3]) }, |_, _| ());
 }

@@ -316,6 +316,7 @@ fn three_nodes_keep_their_promises_under_faults() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn one_seed_gives_one_trace() {
     let first = run(1, Bug::None).trace;
     let second = run(1, Bug::None).trace;
@@ -333,41 +334,49 @@ fn caught(bug: Bug, invariant: &str, pinned: u64) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn disks_that_lie_are_caught() {
     caught(Bug::LyingDisks, "invariant 1", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_read_without_a_majority_is_caught() {
     caught(Bug::ReadWithoutMajority, "invariant 2", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_follower_that_reads_without_the_read_index_is_caught() {
     caught(Bug::FollowerReadWithoutIndex, "invariant 2", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
     caught(Bug::LongLease, "invariant 2", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
     caught(Bug::ForgottenPromise, "invariant 2", 1);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_retry_as_a_new_request_is_caught() {
     caught(Bug::RetryAsNewRequest, "invariant 2", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_replica_that_differs_is_caught() {
     caught(Bug::ForgetfulEngine, "invariant 4", 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_log_without_a_watermark_is_caught() {
     caught(Bug::NoWatermark, "invariant 9", 0);
 }

@@ -239,6 +239,7 @@ fn what_a_group_has_closed_is_in_the_store_and_nothing_follows() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_history_repeats_from_its_seed() {
     assert_repeats(|| simulate(run(1, None)));
 }
@@ -250,16 +251,19 @@ fn is_caught(fault: Fault, pinned: u64) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_that_does_not_wait_for_writes_is_caught() {
     is_caught(Fault::LatchesIgnored, 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_that_closes_over_a_transaction_is_caught() {
     is_caught(Fault::LocksIgnored, 1);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_that_tells_its_successors_nothing_is_caught() {
     is_caught(Fault::NothingLogged, 1);
 }

@@ -133,6 +133,7 @@ fn an_archive_that_ends_leaves_nothing_behind() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn too_many_changes_are_dropped_and_a_new_span_heals_the_archive() {
     simulate(async {
         let upkeep = Upkeep { archive_waiting_bytes_max: 20_000, ..upkeep() };
@@ -260,6 +261,7 @@ fn copies_and_changes_give_the_table_at_any_later_stamp() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_copy_that_nobody_wants_is_removed() {
     simulate(async {
         let nodes = start_quiet(5, upkeep()).await;

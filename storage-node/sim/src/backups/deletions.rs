@@ -40,6 +40,7 @@ async fn with_recovery() -> TestNodes {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn files_go_a_while_after_their_note_unless_another_writer_has_appeared() {
     simulate(async {
         let nodes = with_recovery().await;
@@ -67,6 +68,7 @@ fn files_go_a_while_after_their_note_unless_another_writer_has_appeared() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn copies_before_the_window_go_a_while_after_their_note() {
     simulate(async {
         let nodes = with_recovery().await;
@@ -119,6 +121,7 @@ fn copies_before_the_window_go_a_while_after_their_note() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_deleted_table_gives_up_its_name_and_keeps_its_data_until_its_backup_is_verified() {
     simulate(async {
         let nodes = with_recovery().await;
@@ -170,6 +173,7 @@ fn an_abandoned_last_backup_lets_the_data_go() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_backup_counts_while_either_store_has_it_and_a_lost_copy_is_made_again() {
     simulate(async {
         let nodes = with_recovery().await;
@@ -211,6 +215,7 @@ fn a_backup_counts_while_either_store_has_it_and_a_lost_copy_is_made_again() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_idle_cluster_writes_nothing_and_its_window_advances() {
     simulate(async {
         let nodes = with_recovery().await;
@@ -229,6 +234,7 @@ fn an_idle_cluster_writes_nothing_and_its_window_advances() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_window_of_an_idle_table_does_not_go_back_with_a_new_leader() {
     simulate(async {
         let nodes = with_recovery().await;

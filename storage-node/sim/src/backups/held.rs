@@ -115,6 +115,7 @@ impl Backup {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn no_changes_are_recorded_while_held_items_are_copied() {
     simulate(async {
         let backup = Backup::begin(1).await;
@@ -141,6 +142,7 @@ fn no_changes_are_recorded_while_held_items_are_copied() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_that_does_not_hold_the_items_is_caught() {
     simulate(async {
         faults::set(Some(Fault::NothingHeld));
@@ -155,6 +157,7 @@ fn a_leader_that_does_not_hold_the_items_is_caught() {
 /// The leader of a partition is gone, and with it the items that it held. In the meantime the table was deleted, and the backup is all that
 /// is left of it.
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_backup_whose_items_are_held_no_more_begins_anew_although_its_table_is_deleted() {
     simulate(async {
         let backup = Backup::begin(2).await;

@@ -63,6 +63,7 @@ fn a_complete_backup_only_gets_its_row() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_handover_does_not_pass_for_an_outage_of_the_store() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;

@@ -523,6 +523,7 @@ fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_history_repeats_from_its_seed() {
     assert_repeats(|| simulate(run(3, None)));
 }
@@ -534,16 +535,19 @@ fn is_caught(fault: Fault, pinned: u64) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_moment_that_was_closed_before_its_last_write_is_caught() {
     is_caught(Fault::LatchesIgnored, 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_moment_that_was_closed_over_a_transaction_is_caught() {
     is_caught(Fault::LocksIgnored, 4);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_restore_without_the_changes_of_successors_is_caught() {
     is_caught(Fault::SuccessorsIgnored, 2);
 }

@@ -196,6 +196,7 @@ fn the_second_store_learns_of_deleted_backups_and_tables_within_seconds() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_new_history_leaves_the_old_folder_of_the_second_store_alone() {
     simulate(async {
         let (nodes, arn) = with_copied_backup().await;

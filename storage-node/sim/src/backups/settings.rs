@@ -59,6 +59,7 @@ fn settings_that_change_back_are_written_again() {
 
 /// Otherwise `stator recover` would bring a deleted table back, or miss one.
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn names_of_tables_that_change_back_are_written_again() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::BACKUPS, 1, Upkeep::default()).await;
@@ -85,6 +86,7 @@ fn names_of_tables_that_change_back_are_written_again() {
 
 /// The old group has archived further than the new one. A restore that trusted the stale file would claim a time whose changes it lacks.
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_stale_table_manifest_hides_no_group_from_a_restore() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;

@@ -443,11 +443,13 @@ fn is_caught(fault: Fault, pinned: u64) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_cluster_that_writes_into_the_history_of_another_is_caught() {
     is_caught(Fault::MarkersIgnored, 7);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_window_that_nobody_has_checked_is_caught() {
     is_caught(Fault::NothingChecked, 5);
 }

@@ -27,6 +27,7 @@ use crate::harness::{TestNodes, simulate, write};
 const REGION: &str = "us-east-1";
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn restored_items_keep_their_versions() {
     simulate(async {
         let nodes = start(FormatLevel::GLOBAL_TABLES).await;

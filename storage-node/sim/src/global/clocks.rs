@@ -8,6 +8,7 @@ use super::world::{PAST_SECONDS, SECOND, World};
 use crate::harness::simulate;
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_standby_whose_clock_was_ahead_gets_the_items_back_that_it_has_expired() {
     holds_only_without(Fault::ExpiriesTrusted, async || {
         let world = World::with_table(1, &[0, 0]).await;
@@ -25,6 +26,7 @@ fn a_standby_whose_clock_was_ahead_gets_the_items_back_that_it_has_expired() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_expiry_under_an_outdated_setting_is_refused_and_a_later_deletion_still_wins() {
     simulate(async {
         let world = World::with_table(2, &[0, 0, 0]).await;
@@ -49,6 +51,7 @@ fn an_expiry_under_an_outdated_setting_is_refused_and_a_later_deletion_still_win
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn after_a_clock_is_corrected_its_regions_writes_lose_to_later_ones() {
     holds_only_without(Fault::VersionsFromTheFuture, async || {
         let world = World::with_table(3, &[0, 0]).await;

@@ -74,6 +74,7 @@ fn an_empty_table_that_joins_is_creating_until_it_has_all_items_also_if_its_sour
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_restored_replica_refuses_updates_keeps_its_deletions_and_counts_before_it_rejoins() {
     simulate(async {
         let world = World::with_table(3, &[0, 0]).await;
@@ -127,6 +128,7 @@ fn a_restored_replica_becomes_an_ordinary_table_if_no_other_region_has_one() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn regions_that_are_all_restored_end_with_the_union_of_their_backups() {
     holds_only_without(Fault::GapsIgnored, async || {
         let world = World::start(5, &[0, 0, 0]).await;
@@ -189,6 +191,7 @@ fn a_rejoin_revives_no_item_that_was_deleted_before_the_table_became_global() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn two_regions_add_the_same_third_one_at_once() {
     simulate(async {
         let world = World::start(7, &[0, 0, 0]).await;

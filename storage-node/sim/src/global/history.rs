@@ -217,6 +217,7 @@ fn regions_converge_and_no_acknowledged_write_is_lost() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_write_that_revives_a_deleted_item_is_caught() {
     faults::set(Some(Fault::TombstonesIgnored));
     assert_caught(3, 1..12, |seed| run(seed, 12).is_err());
@@ -224,6 +225,7 @@ fn a_write_that_revives_a_deleted_item_is_caught() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_history_of_three_regions_repeats_from_its_seed() {
     assert_repeats(|| run(2, 4));
 }

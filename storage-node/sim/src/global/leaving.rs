@@ -12,6 +12,7 @@ use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
 use crate::harness::{Line, simulate};
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_replica_that_is_deleted_under_writes_on_a_slow_line_hands_all_of_them_over() {
     holds_only_without(Fault::NothingDrained, async || {
         let world = World::with_table(1, &[0, 0]).await;
@@ -40,6 +41,7 @@ fn a_replica_that_is_deleted_under_writes_on_a_slow_line_hands_all_of_them_over(
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_replica_that_cannot_drain_stays_deleting_and_counts_its_writes_until_it_is_forced() {
     simulate(async {
         let world = World::with_table(2, &[0, 0]).await;
@@ -87,6 +89,7 @@ fn a_detach_cancels_a_deletion_that_cannot_drain() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_disassociated_replica_hands_its_writes_to_all_regions_and_keeps_its_items() {
     simulate(async {
         let world = World::with_table(4, &[0, 0, 0]).await;
@@ -122,6 +125,7 @@ fn a_disassociated_replica_hands_its_writes_to_all_regions_and_keeps_its_items()
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_global_table_of_level_3_stores_nothing_new_until_the_raise_and_drains_afterwards() {
     simulate(async {
         let world = World::start_at(FormatLevel::GLOBAL_TABLES, 5, &[0, 0]).await;

@@ -9,6 +9,7 @@ use super::world::{NAMES, SECOND, World, holds_soon};
 use crate::harness::{Line, simulate};
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_backlog_crosses_a_thin_line_and_the_link_is_not_active_before() {
     simulate(async {
         let world = World::with_table(1, &[0, 0]).await;
@@ -62,6 +63,7 @@ fn a_region_whose_writes_cannot_leave_says_so_within_seconds() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_last_writes_of_a_removed_region_are_relayed_at_once() {
     simulate(async {
         let world = World::with_table(4, &[0, 0, 0]).await;
@@ -77,6 +79,7 @@ fn the_last_writes_of_a_removed_region_are_relayed_at_once() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_lag_of_a_cut_link_survives_a_restart() {
     simulate(async {
         let world = World::with_table(5, &[0, 0]).await;
@@ -102,6 +105,7 @@ fn the_lag_of_a_cut_link_survives_a_restart() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn all_nodes_carry_the_changes_of_a_busy_link_and_a_lost_carrier_loses_none() {
     simulate(async {
         let (world, value) = (World::with_table(3, &[0, 0]).await, "v".repeat(70_000));

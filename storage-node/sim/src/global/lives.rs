@@ -275,6 +275,7 @@ fn no_item_disappears_when_replicas_come_and_go_in_any_order() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_expiry_by_a_wrong_clock_that_spreads_is_caught() {
     faults::set(Some(Fault::ExpiriesTrusted));
     assert_caught(2, 1..12, |seed| run(seed, 8).is_err_and(|problem| problem.contains("are lost")));

@@ -120,6 +120,7 @@ fn tables_with_items_wait_for_each_other_and_for_a_merge_and_keep_their_data_whe
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_deleted_replica_leaves_its_last_writes_and_only_its_creator_deletes_it() {
     simulate(async {
         let world = World::with_table(6, &[0, 0, 0]).await;
@@ -210,6 +211,7 @@ fn a_peer_reads_no_table_that_does_not_list_it() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_empty_table_does_not_connect_two_that_have_items() {
     simulate(async {
         let world = World::start(9, &[0, 0, 0]).await;

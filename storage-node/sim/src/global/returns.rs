@@ -23,6 +23,7 @@ pub(super) async fn await_collected(world: &World, at: usize) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_region_that_was_away_beyond_the_log_catches_up_and_keeps_what_it_wrote_alone() {
     holds_only_without(Fault::TrimmedChangesSkipped, async || {
         let world = World::with_table(1, &[0, 0]).await;
@@ -40,6 +41,7 @@ fn a_region_that_was_away_beyond_the_log_catches_up_and_keeps_what_it_wrote_alon
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn two_regions_converge_after_the_third_died_having_reached_only_one() {
     holds_only_without(Fault::NothingRelayed, async || {
         let world = World::with_table(2, &[0, 0, 0]).await;
@@ -55,6 +57,7 @@ fn two_regions_converge_after_the_third_died_having_reached_only_one() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_region_from_a_snapshot_waits_for_the_command_gets_its_writes_back_and_revives_nothing() {
     holds_only_without(Fault::NothingPruned, async || {
         let world = World::with_table(3, &[0, 0]).await;
@@ -82,6 +85,7 @@ fn a_region_from_a_snapshot_waits_for_the_command_gets_its_writes_back_and_reviv
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_rollback_of_a_second_is_recognised_by_the_cursor() {
     simulate(async {
         let world = World::with_table(4, &[0, 0]).await;
@@ -100,6 +104,7 @@ fn a_rollback_of_a_second_is_recognised_by_the_cursor() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_region_is_removed_without_its_help_and_brings_its_own_writes_when_it_returns() {
     simulate(async {
         let world = World::with_table(5, &[0, 0]).await;
@@ -123,6 +128,7 @@ fn a_region_is_removed_without_its_help_and_brings_its_own_writes_when_it_return
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_copy_of_a_cluster_sends_nothing_to_the_peers_of_its_original() {
     simulate(async {
         let world = World::with_table(6, &[0, 0]).await;
@@ -142,6 +148,7 @@ fn a_copy_of_a_cluster_sends_nothing_to_the_peers_of_its_original() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_region_that_is_rolled_back_into_an_earlier_rejoin_is_outdated() {
     simulate(async {
         let world = World::with_table(8, &[0, 0]).await;
@@ -166,6 +173,7 @@ fn a_region_that_is_rolled_back_into_an_earlier_rejoin_is_outdated() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_rejoin_does_not_end_with_a_region_that_was_restored_too() {
     simulate(async {
         let world = World::with_table(7, &[0, 0, 0]).await;

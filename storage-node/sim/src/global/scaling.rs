@@ -70,6 +70,7 @@ fn write_settings_reach_all_regions_and_read_settings_the_named_one() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn neither_a_cut_off_region_nor_a_copy_of_a_cluster_changes_the_settings_of_others() {
     simulate(async {
         let world = provisioned(2).await;

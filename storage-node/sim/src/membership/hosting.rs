@@ -97,6 +97,7 @@ async fn start(seed: u64) -> TestNodes {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_group_moves_to_another_node_and_back_while_clients_write() {
     simulate(async {
         let nodes = start(11).await;
@@ -244,6 +245,7 @@ async fn lose_the_founder(seed: u64) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_founder_that_is_lost_in_the_first_moments_is_replaced() {
     let stranded = (0..5).filter(|seed| simulate(lose_the_founder(*seed))).count();
     assert!(stranded > 0, "in every history all groups had begun");

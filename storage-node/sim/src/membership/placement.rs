@@ -15,6 +15,7 @@ use crate::harness::{Surroundings, TestNodes, simulate, write};
 const REBUILD_AFTER: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_stays_away_is_rebuilt_elsewhere_and_gets_replicas_when_it_returns() {
     simulate(async {
         let surroundings = Surroundings { has_spare: true, ..Surroundings::default() };

@@ -25,6 +25,7 @@ async fn start(level: FormatLevel, size_bytes: u64, writes: u64, window_millis: 
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn large_partitions_split_and_merge_again_when_their_items_are_gone() {
     simulate(async {
         let nodes = start(FormatLevel::RESHAPES, 1_000, 1_000_000, 50).await;
@@ -46,6 +47,7 @@ fn large_partitions_split_and_merge_again_when_their_items_are_gone() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_hot_partition_key_is_split_by_sort_key_unless_the_table_has_a_local_index() {
     simulate(async {
         for has_local in [false, true] {
@@ -80,6 +82,7 @@ fn a_hot_partition_key_is_split_by_sort_key_unless_the_table_has_a_local_index()
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn warm_throughput_makes_partitions_and_groups_ahead_of_time_but_not_on_the_first_level() {
     simulate(async {
         for (level, partitions, groups) in

@@ -94,11 +94,13 @@ fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_history_repeats_from_its_seed() {
     assert_repeats(|| simulate(run(3, None)));
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_replica_that_goes_before_its_group_has_let_it_go_is_caught() {
     let is_caught = |seed| {
         let (violations, _) = simulate(run(seed, Some(Fault::MembersNotAsked)));

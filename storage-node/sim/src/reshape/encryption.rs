@@ -47,6 +47,7 @@ fn is_swept(nodes: &TestNodes) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_sweep_keeps_timestamps_and_records_no_change() {
     simulate(async {
         let mut nodes = filled(1).await;
@@ -70,6 +71,7 @@ fn the_sweep_keeps_timestamps_and_records_no_change() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_sweep_misses_and_loses_nothing_beside_writes_reshapes_and_a_new_leader() {
     simulate(async {
         let mut nodes = filled(2).await;

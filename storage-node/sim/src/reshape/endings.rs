@@ -102,6 +102,7 @@ async fn lock(nodes: &TestNodes, table: &Arc<Table>, attempt: Attempt) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
     simulate(async {
         let (nodes, old) = grown(false).await;
@@ -129,6 +130,7 @@ fn a_group_ends_when_a_node_has_left_and_requests_that_name_it_go_on() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_group_stays_while_it_runs_a_transaction_and_a_node_that_was_away_removes_it_later() {
     simulate(async {
         let (nodes, table) = grown(false).await;
@@ -231,6 +233,7 @@ fn a_new_group_that_gets_no_leader_without_its_missing_founders_is_given_up() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_group_stays_while_a_stream_has_records_in_it() {
     simulate(async {
         let (nodes, table) = grown(true).await;

@@ -419,6 +419,7 @@ fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_history_repeats_from_its_seed() {
     assert_repeats(|| simulate(run(7, None)));
 }
@@ -429,11 +430,13 @@ fn is_caught(fault: Fault, pinned: u64) {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_copy_without_the_last_writes_is_caught() {
     is_caught(Fault::LastWritesNotMigrated, 0);
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
     is_caught(Fault::HandedOverLocked, 2);
 }

@@ -33,6 +33,7 @@ fn moved_items(node: &Database) -> usize {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_move_resumes_after_a_change_of_leader_with_the_writes_that_it_has_missed() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;

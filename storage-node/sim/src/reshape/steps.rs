@@ -101,6 +101,7 @@ fn a_copy_is_given_up_and_removed_when_another_node_leads_its_source() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
     simulate(async {
         let upkeep = Upkeep { stream_retention: Duration::from_secs(2), ..Upkeep::default() };
@@ -124,6 +125,7 @@ fn a_table_that_is_deleted_at_any_step_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_index_that_is_added_at_any_step_gets_all_items() {
     simulate(async {
         for millis in [0, 40, 80, 120] {
@@ -219,6 +221,7 @@ fn a_stalled_page_ends_early_only_near_its_deadline() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_page_passes_many_empty_partitions_in_a_few_rounds() {
     simulate(async {
         let (nodes, table, _) = filled(0, false, Upkeep::default()).await;

@@ -170,6 +170,7 @@ impl ModelCatalog {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_split_logs_as_little_in_a_table_of_100_000_partitions_as_in_one_of_four() {
     let [few, many] = [4, 100_000].map(|partitions| {
         let mut catalog = ModelCatalog::at(FormatLevel::NEWEST);

@@ -41,6 +41,7 @@ fn a_node_moves_to_the_address_that_it_is_given_and_the_others_remember() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn all_nodes_move_twice_although_the_catalog_has_their_old_addresses() {
     simulate(async {
         let world = World::begin(1).await;
@@ -97,17 +98,20 @@ async fn a_forked_copy_calls() -> Outcome {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_stray_copy_convicts_nobody_and_is_named() {
     simulate(a_forked_copy_calls()).unwrap();
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_node_that_believes_strangers_is_caught() {
     faults::set(Some(Fault::StrangersBelieved));
     assert!(simulate(a_forked_copy_calls()).unwrap_err().contains(" through node-"));
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_old_snapshot_does_not_take_the_place_of_a_stopped_node() {
     for is_advertised in [false, true] {
         simulate(async {

@@ -253,16 +253,19 @@ fn the_findings_lead_to_a_whole_cluster_in_every_world() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_findings_lead_from_the_last_volume_to_a_whole_cluster() {
     simulate(history(0, Some(&[Mishap::TwoLostVolumes, Mishap::LostAndOldVolume]))).unwrap();
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_findings_lead_to_the_new_machine_of_a_dead_node() {
     simulate(history(0, Some(&[Mishap::NewMachine]))).unwrap();
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_status_that_hides_a_stuck_recovery_window_is_caught() {
     faults::set(Some(Fault::FutureIgnored));
     assert_caught(4, 0..20, |seed| simulate(history(seed, Some(&[Mishap::AllClocks]))).is_err());

@@ -105,11 +105,13 @@ async fn recovery_after_a_clock_was_ahead() -> Outcome {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn recovery_and_backups_have_every_write_after_a_clock_was_ahead() {
     simulate(recovery_after_a_clock_was_ahead()).unwrap();
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_recovery_that_ignores_future_timestamps_is_caught() {
     faults::set(Some(Fault::FutureIgnored));
     assert!(simulate(recovery_after_a_clock_was_ahead()).unwrap_err().contains("lacks"));
@@ -130,6 +132,7 @@ async fn survives_a_jump(world: &World) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn after_a_jump_of_all_clocks_expiry_waits_for_the_command() {
     simulate(async {
         let world = World::begin(1).await;
@@ -146,6 +149,7 @@ fn after_a_jump_of_all_clocks_expiry_waits_for_the_command() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn an_expiry_that_trusts_every_jump_is_caught() {
     faults::set(Some(Fault::JumpsTrusted));
     assert!(!simulate(async { survives_a_jump(&World::begin(1).await).await }));

@@ -98,6 +98,7 @@ fn a_connected_majority_serves_in_every_world() {
 
 /// In this world the leader hears no answers, and its followers are 500 ms apart.
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_deaf_leader_is_replaced_on_the_slowest_network() {
     simulate(async {
         let world = World::begin(1).await;
@@ -113,6 +114,7 @@ fn a_deaf_leader_is_replaced_on_the_slowest_network() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_slow_world_depends_only_on_its_seed() {
     assert_repeats(|| simulate(history(1)));
 }
@@ -123,16 +125,19 @@ fn is_caught(bug: Bug, seed: u64) -> bool {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_leader_that_drops_late_answers_is_caught() {
     assert_caught(4, 0..20, |seed| is_caught(Bug::LateAnswersDropped, seed));
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_fixed_deadline_for_appends_is_caught() {
     assert_caught(1, 0..20, |seed| is_caught(Bug::FixedDeadline, seed));
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn all_nodes_serve_on_the_slowest_supported_network_and_survive_a_kill() {
     simulate(async {
         let world = World::begin(1).await;
@@ -148,6 +153,7 @@ fn all_nodes_serve_on_the_slowest_supported_network_and_survive_a_kill() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_far_node_lets_the_near_ones_lead() {
     simulate(async {
         let world = World::begin(1).await;
@@ -172,6 +178,7 @@ fn a_leader_whose_answers_are_lost_gives_up() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_backlog_crosses_a_thin_line_at_nearly_its_speed() {
     simulate(async {
         let world = World::begin(1).await;
@@ -185,6 +192,7 @@ fn a_backlog_crosses_a_thin_line_at_nearly_its_speed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_preferred_node_that_lacks_few_but_large_entries_gets_no_leadership() {
     let longest_write = async || {
         let world = World::begin(1).await;
@@ -218,6 +226,7 @@ fn a_preferred_node_that_lacks_few_but_large_entries_gets_no_leadership() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --extended"]
 fn a_partition_moves_on_the_slowest_supported_network() {
     simulate(async {
         let world = World::begin(1).await;
