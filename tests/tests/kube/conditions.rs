@@ -79,8 +79,8 @@ fn a_killed_pod_is_explained_by_its_signal() {
     let _turn = turn();
     let restarts =
         || get(&["pod", STORAGE_POD])["status"]["containerStatuses"][0]["restartCount"].clone();
-    // A first restart can be over before the operator looks. Kubernetes delays the next one by ten seconds.
-    for _ in 0..2 {
+    // A restart can be over before the operator looks. Kubernetes delays the next ones by 10, 20 and 40 seconds.
+    for _ in 0..4 {
         wait_condition(&format!("pod/{STORAGE_POD}"), "Ready", LIMIT);
         let before = restarts();
         Machine::required().kill_pods(&[STORAGE_POD.to_owned()]);

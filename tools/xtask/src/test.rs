@@ -14,6 +14,8 @@ mod report;
 mod schedule;
 mod suites;
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use clap::Args;
 
@@ -83,7 +85,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let unmet = remove_unmet(&mut phases);
     let may_leave_out = is_whole_tier && !needs::is_ci();
-    ensure!(may_leave_out || unmet.is_empty(), "this machine cannot run\n  {}", unmet.join("\n  "));
+    ensure!(
+        may_leave_out || unmet.is_empty(),
+        "this machine cannot run\n  {}\n\
+         docs/internals/testing.md lists what each phase needs; without --only and the variable CI, a run leaves such phases out",
+        unmet.join("\n  ")
+    );
     disk::check(&phases)?;
     let _lock = junit::clear()?;
     left_out.iter().chain(&unmet).try_for_each(|what| needs::note_left_out(what))?;
@@ -117,7 +124,7 @@ fn progress(phases: &[Phase]) -> Option<Progress> {
 fn remove_passed(phases: &mut Vec<Phase>, progress: Option<&Progress>) -> Option<String> {
     let Some(progress) = progress else {
         println!(
-            "this run cannot be resumed: it has uncommitted changes, PYTEST_ADDOPTS or STATOR_BIN_DIR"
+            "this run cannot be resumed: that needs git, no uncommitted changes, and neither PYTEST_ADDOPTS nor STATOR_BIN_DIR"
         );
         return None;
     };
@@ -130,11 +137,13 @@ fn remove_passed(phases: &mut Vec<Phase>, progress: Option<&Progress>) -> Option
 
 /// Removes the phases that this machine cannot run. Returns a line for each unmet need.
 fn remove_unmet(phases: &mut Vec<Phase>) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut by_need = BTreeMap::<_, Vec<_>>::new();
     phases.retain(|phase| {
         let unmet = needs::unmet(*phase);
-        lines.extend(unmet.iter().map(|need| format!("{}: {need}", phase.name())));
+        for need in &unmet {
+            by_need.entry(need.clone()).or_default().push(phase.name());
+        }
         unmet.is_empty()
     });
-    lines
+    by_need.iter().map(|(need, phases)| format!("{}: {need}", phases.join(", "))).collect()
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::process::{
-    cache_directory, cached, cargo, lock, program_path, run as run_command, workspace_root,
+    cache_directory, cached, cargo, lock, program_path, require, run as run_command, workspace_root,
 };
 use crate::test_build;
 
@@ -122,6 +122,7 @@ fn build_release(id: &str, programs: &[&str], source: &Path, target: &Path) -> R
 
 /// Checks that the clone has the commit of each release.
 pub(crate) fn check_history() -> Result<()> {
+    require(&["git"])?;
     RELEASES.into_iter().try_for_each(|commit| commit_id(commit).map(drop))
 }
 

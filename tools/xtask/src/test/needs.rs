@@ -62,10 +62,11 @@ fn rust_linters() -> Result<()> {
 }
 
 fn user_namespaces() -> Result<()> {
+    require(&["unshare"]).context("the tests of full disks need Linux with util-linux")?;
     let flags = ["--user", "--map-root-user", "--mount", "true"];
     ensure!(
         succeeds(Command::new("unshare").args(flags)),
-        "the tests of full disks need Linux with user namespaces, but `unshare {}` fails",
+        "the tests of full disks need Linux with user namespaces, but `unshare {}` fails; run them as root",
         flags.join(" ")
     );
     Ok(())

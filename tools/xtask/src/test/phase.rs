@@ -32,7 +32,7 @@ pub(super) enum Phase {
     DaxClients,
     /// Extended: the console in Chromium, alerts in Prometheus, triggers, Regions, the demo, examples and tutorials.
     Tools,
-    /// Extended: the README's manifests and the main end-to-end tests, on kind with one node.
+    /// Extended: the README's manifests and the main end-to-end tests, on kind with one node. Also called `readme`.
     #[value(alias = "readme")]
     Kind,
     /// Long: the whole end-to-end suite, on kind with three zones.
