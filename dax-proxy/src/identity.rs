@@ -46,7 +46,7 @@ pub enum IdentityError {
 #[derive(Debug)]
 pub struct Identity {
     node_id: Uuid,
-    _locked: File,
+    locked: File,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +54,13 @@ pub struct Identity {
 struct IdentityFile {
     format_version: u32,
     node_id: Uuid,
+}
+
+impl Drop for Identity {
+    /// Closing the file is not enough: a child process that another thread is starting shares the lock until its `exec`.
+    fn drop(&mut self) {
+        drop(self.locked.unlock());
+    }
 }
 
 impl Identity {
@@ -87,7 +94,7 @@ impl Identity {
         } else {
             read(&json).map_err(|reason| IdentityError::Format { path: path.clone(), reason })?
         };
-        Ok(Self { node_id, _locked: file })
+        Ok(Self { node_id, locked: file })
     }
 
     /// A UUID, generated once for each volume.

@@ -295,12 +295,16 @@ fn prepare(directory: &Path) -> Result<(), EngineError> {
     let lock = File::options().append(true).create(true).open(directory.join("lock"));
     let lock = lock.map_err(failed)?;
     lock.try_lock().map_err(|cause| failed(cause.into()))?;
-    match completeness::check(directory)? {
-        Some((path, summary)) => journal::cut_interrupted_end(&path, &summary),
-        None => creation::undo_if_interrupted(directory),
-    }
-    .and_then(|()| lock.unlock())
-    .map_err(failed)
+    let prepared = completeness::check(directory).and_then(|found| {
+        match found {
+            Some((path, summary)) => journal::cut_interrupted_end(&path, &summary),
+            None => creation::undo_if_interrupted(directory),
+        }
+        .map_err(failed)
+    });
+    // Also after a refusal: a child process that another thread is starting shares the lock until its `exec`.
+    lock.unlock().map_err(failed)?;
+    prepared
 }
 
 /// The most bytes that a batch adds to the memtable of each keyspace.

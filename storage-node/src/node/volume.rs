@@ -22,9 +22,16 @@ use crate::error::StartError;
 pub(super) struct Volume {
     path: PathBuf,
     in_memory: bool,
-    _lock: File,
+    lock: File,
     /// Removes a temporary directory at the end.
     _temporary: Option<TemporaryDir>,
+}
+
+impl Drop for Volume {
+    /// Closing the file is not enough: a child process that another thread is starting shares the lock until its `exec`.
+    fn drop(&mut self) {
+        drop(self.lock.unlock());
+    }
 }
 
 impl Volume {
@@ -46,7 +53,7 @@ impl Volume {
             Err(fs::TryLockError::Error(source)) => return Err(failed(source)),
         }
         let in_memory = temporary.is_some();
-        Ok(Self { path, in_memory, _lock: lock, _temporary: temporary })
+        Ok(Self { path, in_memory, lock, _temporary: temporary })
     }
 
     pub(super) fn path(&self) -> &Path {
