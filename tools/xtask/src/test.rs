@@ -24,8 +24,8 @@ use self::progress::Progress;
 use self::report::Stopwatch;
 use crate::kubernetes::Target;
 use crate::process::{target_directory, workspace_root};
-use crate::setup;
 use crate::tier::Tier;
+use crate::{python, setup};
 
 const TARGET_VARIABLE: &str = "STATOR_TEST_ON";
 
@@ -94,6 +94,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     disk::check(&phases)?;
     let _lock = junit::clear()?;
     left_out.iter().chain(&unmet).try_for_each(|what| needs::note_left_out(what))?;
+    if phases.contains(&Phase::Downloads) {
+        // Before the build, because only pip knows whether this Python has all packages.
+        python::environment(python::TESTS)?;
+    }
 
     let outcomes = schedule::run(&phases, options.on, progress.as_ref())?;
     println!("{}", report::text(&outcomes, stopwatch.stop(), &junit::read()?));

@@ -15,13 +15,12 @@ pub(super) fn build() -> Result<()> {
     dependency_cache::save("dev")
 }
 
-/// Fetches what `phases` need.
+/// Fetches what `phases` need beside Python's packages.
 pub(super) fn downloads(phases: &[Phase]) -> Result<()> {
     use Phase::{
         DaxClients, Kind, Lint, Remainder, RustExtended, Sdks, Shipped, Soaks, Tools,
         TriggerTargets,
     };
-    python::environment(python::TESTS)?;
     phases.iter().try_for_each(|phase| match phase {
         Lint => setup::packages(&tools::LINTERS),
         RustExtended | Kind => nextest::program().map(drop),
