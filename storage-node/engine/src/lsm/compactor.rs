@@ -59,7 +59,7 @@ struct Stall {
     failed_version: Option<u64>,
 }
 
-/// The garbage of a tree, and how much of it is tolerated, change only if this does.
+/// A summary of a tree. While it stays the same, the garbage needs no new estimate.
 #[derive(Clone, Copy, PartialEq)]
 struct Contents {
     version: u64,
