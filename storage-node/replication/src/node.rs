@@ -175,9 +175,10 @@ impl Replication {
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         match group.handle.raft().initialize(voters).await {
             Ok(()) | Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(RaftInitializeError::NotInMembers(_))) => {
-                Err(InitializeError::NotMember)
-            }
+            // Only an empty set of voters is invalid.
+            Err(RaftError::APIError(
+                RaftInitializeError::NotInMembers(_) | RaftInitializeError::InvalidMembership(_),
+            )) => Err(InitializeError::NotMember),
             Err(RaftError::Fatal(error)) => Err(InitializeError::Stopped(error.to_string())),
         }
     }

@@ -28,7 +28,7 @@ pub(crate) type RaftLogId = openraft::type_config::alias::LogIdOf<Types>;
 pub(crate) type RaftVote = openraft::type_config::alias::VoteOf<Types>;
 pub(crate) type RaftEntry = openraft::type_config::alias::EntryOf<Types>;
 pub(crate) type RaftMembership = Membership<u64, EmptyNode>;
-pub(crate) type RaftStoredMembership = StoredMembership<RaftLeaderTerm, u64, EmptyNode>;
+pub(crate) type RaftStoredMembership = StoredMembership<RaftLeaderTerm, RaftMembership>;
 pub(crate) type RaftSnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 pub(crate) type RaftSnapshot =
     openraft::type_config::alias::SnapshotOf<Types, crate::snapshot::SnapshotData>;

@@ -166,7 +166,7 @@ impl StateMachine {
         &mut self,
         staged: &mut Staged,
         position: LogPosition,
-        payload: EntryPayload<crate::raft::Command, u64, openraft::EmptyNode>,
+        payload: EntryPayload<crate::raft::Command, crate::raft::RaftMembership>,
     ) -> io::Result<Vec<Reply>> {
         // Invariant 4: entries are applied one after another, none left out, none twice.
         let next = self.state.applied.map_or(0, |applied| applied.log_index + 1);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::{EntryPayload, ServerState};
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ use crate::ids::{GroupId, NodeId};
 use crate::log::GroupLogStorage;
 use crate::peers::network::{raft_log_id, raft_vote};
 use crate::peers::screen::{Rejected, Screen, is_candidacy};
-use crate::peers::wire::{Answer, Ask, WireEntry, WireVote};
+use crate::peers::wire::{Answer, Ask, WireEntry, WirePosition, WireVote};
 use crate::raft::{
     RaftEntry, RaftVote, Types, from_log_id, from_vote, to_entry, to_log_id, to_vote,
 };
@@ -65,10 +65,10 @@ impl GroupServer {
                 .await
             }
             Ask::Vote { vote, last, is_handover } => {
-                self.vote(vote_request(vote, last, is_handover), false).await
+                self.vote(vote_request(vote, last), is_handover, false).await
             }
             Ask::PreVote { vote, last, is_handover } => {
-                self.vote(vote_request(vote, last, is_handover), true).await
+                self.vote(vote_request(vote, last), is_handover, true).await
             }
             Ask::TransferLeader { to, .. } if to == *self.raft.node_id() && !self.may_stand() => {
                 Err("the node lacks entries that it had".to_owned())
@@ -154,34 +154,47 @@ impl GroupServer {
         };
         let response =
             self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
-        if is_acknowledged && matches!(response, AppendEntriesResponse::Conflict) {
-            self.gate.report(LogFinding::Reverted { group: self.group, leader: vote.node });
-        }
-        if matches!(response, AppendEntriesResponse::Success) {
-            self.screen.note_accepted(vote, positions.last().copied());
-        }
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-            self.progress.heard_leader();
-        }
-        Ok(append_answer(response))
+        let answer = match response {
+            Ok(_) => {
+                self.screen.note_accepted(vote, positions.last().copied());
+                Answer::Appended
+            }
+            Err(AppendError::Conflict { .. }) => {
+                if is_acknowledged {
+                    self.gate.report(LogFinding::Reverted { group: self.group, leader: vote.node });
+                }
+                Answer::Conflict
+            }
+            Err(AppendError::HigherVote(higher)) => {
+                return Ok(Answer::HigherVote(from_vote(&higher).into()));
+            }
+        };
+        self.progress.heard_leader();
+        Ok(answer)
     }
 
     /// Answers whether this node votes for a candidate. A pre-vote only asks.
-    async fn vote(&self, request: VoteRequest<Types>, is_pre: bool) -> Result<Answer, String> {
+    async fn vote(
+        &self,
+        request: VoteRequest<Types>,
+        is_handover: bool,
+        is_pre: bool,
+    ) -> Result<Answer, String> {
         let Vote { term, node: candidate, .. } = from_vote(&request.vote);
         if !is_candidacy(from_vote(&request.vote), self.node()) {
             return Err("no candidate sends such a vote".to_owned());
         }
         self.backing.speak_up();
-        let (is_handover, last) =
-            (request.leadership_transfer, request.last_log_id.as_ref().map(from_log_id));
+        let last = request.last_log_id.as_ref().map(from_log_id);
         // In a handover the leader itself has asked for the election, and has given up its lease before.
         let is_free = || is_handover || !self.is_bound(candidate);
         let may_grant =
             is_free() && self.log.allows_vote(last) && self.gate.allows_candidate(self.group, last);
         let response = if may_grant && !is_pre {
-            // This flag makes Raft ignore its own, much longer leader lease.
-            self.raft.vote(VoteRequest { leadership_transfer: true, ..request }).await
+            // Raft ignores its own, much longer leader lease if the leader that it follows has handed over.
+            let followed = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+            let leadership_transfer_from = Some(followed.map_err(|error| error.to_string())?);
+            self.raft.vote(VoteRequest { leadership_transfer_from, ..request }).await
         } else {
             // This changes nothing, and tells the candidate how far this node is.
             self.raft.pre_vote(request).await
@@ -245,25 +258,8 @@ fn raft_entries(entries: Vec<WireEntry>) -> Option<Vec<RaftEntry>> {
     entries.into_iter().map(convert).collect()
 }
 
-fn append_answer(response: AppendEntriesResponse<Types>) -> Answer {
-    match response {
-        AppendEntriesResponse::Success => Answer::Appended,
-        AppendEntriesResponse::PartialSuccess(log_id) => {
-            Answer::AppendedUpTo(log_id.map(|log_id| from_log_id(&log_id).into()))
-        }
-        AppendEntriesResponse::Conflict => Answer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => Answer::HigherVote(from_vote(&vote).into()),
-    }
-}
-
-fn vote_request(
-    vote: WireVote,
-    last: Option<crate::peers::wire::WirePosition>,
-    is_handover: bool,
-) -> VoteRequest<Types> {
-    let mut request = VoteRequest::new(raft_vote(vote), raft_log_id(last));
-    request.leadership_transfer = is_handover;
-    request
+fn vote_request(vote: WireVote, last: Option<WirePosition>) -> VoteRequest<Types> {
+    VoteRequest::new(raft_vote(vote), raft_log_id(last))
 }
 
 fn vote_answer(response: VoteResponse<Types>) -> Answer {

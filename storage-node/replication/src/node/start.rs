@@ -274,7 +274,7 @@ fn raft_config(timing: &Timing) -> Result<Config, StartError> {
         // meanwhile: it votes and takes entries.
         state_machine_channel_size: Some(1 << 20),
         // A leader finds a node that comes back within half a second.
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|error| StartError::Timing(error.to_string()))

@@ -17,8 +17,8 @@ use openraft::errors::{
 };
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{
@@ -29,7 +29,7 @@ use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
 use super::patience;
-use super::pipeline::{self, Follower};
+use super::pipeline::{self, Acknowledgement, Follower, Response};
 use super::prober::Prober;
 use super::screen::answered_vote;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
@@ -61,7 +61,7 @@ const BLOCK_PAUSE_MAX: Duration = Duration::from_millis(10);
 /// How long a member may take to make a received snapshot durable before the sender asks again.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 
-type Acknowledgements<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+type Acknowledgements<'s> = BoxStream<'s, Acknowledgement>;
 
 /// Makes the connections of one group.
 #[derive(Clone)]
@@ -324,7 +324,7 @@ impl Peer {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let vote = wire_vote(&request.vote);
         let last = wire_position(request.last_log_id.as_ref());
-        let is_handover = request.leadership_transfer;
+        let is_handover = request.leadership_transfer_from.is_some();
         let ask = if pre {
             Ask::PreVote { vote, last, is_handover }
         } else {
@@ -409,7 +409,7 @@ impl Follower for Peer {
     async fn append(
         &self,
         request: &AppendEntriesRequest<Types>,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<Response, RPCError<Types>> {
         if self.network.backing.is_silent() && !planted::has(Bug::LateAnswersDropped) {
             let reason = "the leader has no majority, and lets the others elect";
             return Err(RPCError::Unreachable(Unreachable::from_string(reason)));
@@ -428,14 +428,12 @@ impl Follower for Peer {
         match answer {
             Answer::Appended if count < request.entries.len() => {
                 let last = request.entries.iter().take(count).next_back();
-                Ok(AppendEntriesResponse::PartialSuccess(last.map(|entry| entry.log_id)))
+                Ok(Response::PartialSuccess(last.map(|entry| entry.log_id)))
             }
-            Answer::Appended => Ok(AppendEntriesResponse::Success),
+            Answer::Appended => Ok(Response::Success),
             // No log conflicts with the empty one. `AppendedUpTo` is refused, because no release takes only a part of the entries.
-            Answer::Conflict if previous.is_some() => Ok(AppendEntriesResponse::Conflict),
-            Answer::HigherVote(vote) => {
-                Ok(AppendEntriesResponse::HigherVote(self.screened(vote, sent)?))
-            }
+            Answer::Conflict => previous.map(Response::Conflict).ok_or_else(|| unexpected(&answer)),
+            Answer::HigherVote(vote) => Ok(Response::HigherVote(self.screened(vote, sent)?)),
             other => Err(unexpected(&other)),
         }
     }
@@ -470,8 +468,8 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.append(&request).await
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        Ok(self.append(&request).await?.into_result(&request))
     }
 
     fn stream_append<'s, S>(

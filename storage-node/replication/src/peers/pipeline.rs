@@ -12,11 +12,11 @@ use futures::stream::{Fuse, FuturesOrdered};
 use futures::{Stream, StreamExt as _, stream};
 use openraft::EntryPayload;
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time::{Instant, sleep};
 
 use crate::command::LogCommand;
-use crate::raft::{RaftEntry, RaftLogId, Types};
+use crate::raft::{RaftEntry, RaftLogId, RaftVote, Types};
 
 /// With this many commands in flight, the next append waits.
 const WINDOW_COMMANDS: usize = 2;
@@ -24,8 +24,31 @@ const WINDOW_COMMANDS: usize = 2;
 const HOLD: Duration = Duration::from_millis(1);
 
 type Append = AppendEntriesRequest<Types>;
-type Answer = Result<AppendEntriesResponse<Types>, RPCError<Types>>;
-type Acknowledgement = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Answer = Result<Response, RPCError<Types>>;
+pub(super) type Acknowledgement = Result<AppendResult<Types>, RPCError<Types>>;
+
+/// A follower's response to one append.
+pub(super) enum Response {
+    Success,
+    /// Only the entries up to this one have arrived.
+    PartialSuccess(Option<RaftLogId>),
+    /// The follower lacks this entry, which precedes those of the append.
+    Conflict(RaftLogId),
+    HigherVote(RaftVote),
+}
+
+impl Response {
+    /// Returns the response to `append` in Raft's form.
+    pub(super) fn into_result(self, append: &Append) -> AppendResult<Types> {
+        match self {
+            Self::Success => Ok(end_of(append)),
+            Self::PartialSuccess(last) => Ok(last),
+            // The wire format has no hint, so Raft finds the end of the follower's log by a binary search.
+            Self::Conflict(log_id) => Err(AppendError::Conflict { log_id, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        }
+    }
+}
 
 pub(super) trait Follower: Sync {
     /// Returns a partial success if only the first entries have arrived.
@@ -196,22 +219,22 @@ impl<'f, F: Follower, S: Stream<Item = Append> + Unpin> Pipeline<'f, F, S> {
         &mut self,
         Answered { append, answer, was_pipelined }: Answered,
     ) -> Option<Acknowledgement> {
-        if was_pipelined && matches!(answer, Ok(AppendEntriesResponse::Conflict)) {
+        if was_pipelined && matches!(answer, Ok(Response::Conflict(_))) {
             let call = self.call(append, false);
             self.in_flight.push_front(call);
             return None;
         }
         self.commands_in_flight -= commands_in(&append);
-        self.is_cut_short = matches!(answer, Ok(AppendEntriesResponse::PartialSuccess(_)));
+        self.is_cut_short = matches!(answer, Ok(Response::PartialSuccess(_)));
         // Raft would take this success for an answer to the notice, which it has produced later, and would confirm its leadership for
         // that later time. The success of the next message covers both.
         if self.notice.is_some()
             && self.in_flight.is_empty()
-            && matches!(answer, Ok(AppendEntriesResponse::Success))
+            && matches!(answer, Ok(Response::Success))
         {
             return None;
         }
-        Some(answer.map(|answer| answer.into_stream_result(append.prev_log_id, end_of(&append))))
+        Some(answer.map(|answer| answer.into_result(&append)))
     }
 }
 

@@ -28,8 +28,8 @@ impl Follower for Script {
         self.sent.lock().push((self.now(), append.entries.len() as u64));
         sleep(Duration::from_millis(ROUND_TRIP_MILLIS)).await;
         Ok(match self.conflicts.contains(&number) {
-            true => AppendEntriesResponse::Conflict,
-            false => AppendEntriesResponse::Success,
+            true => Response::Conflict(append.prev_log_id.unwrap()),
+            false => Response::Success,
         })
     }
 
