@@ -38,6 +38,8 @@ from botocore.exceptions import ClientError
 REGION = os.environ.get("AWS_REGION", "us-east-1")
 ACCESS_KEY = os.environ.get("AWS_ACCESS_KEY_ID", "local")
 SECRET_KEY = os.environ.get("AWS_SECRET_ACCESS_KEY", "local")
+# What a program needs to start in an otherwise empty environment. A relocated Python does not find its library without the second.
+SEARCH_PATHS = {name: os.environ[name] for name in ("PATH", "LD_LIBRARY_PATH") if name in os.environ}
 START_SECONDS = 20
 # What PutItem, UpdateItem and DeleteItem put before what they refuse about a request as such.
 DETECTED = "1 validation error detected: "

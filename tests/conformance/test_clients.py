@@ -6,6 +6,7 @@ import subprocess
 import sys
 import pytest
 import uuid
+from conftest import SEARCH_PATHS
 
 pytestmark = pytest.mark.extended
 
@@ -14,7 +15,7 @@ def command_line(endpoint):
     """Runs `aws dynamodb` with these arguments, and returns what it prints."""
     cli = os.path.join(os.path.dirname(sys.executable), "aws")
     environment = {
-        "PATH": os.environ["PATH"],
+        **SEARCH_PATHS,
         "AWS_ACCESS_KEY_ID": os.environ.get("AWS_ACCESS_KEY_ID", "local"),
         "AWS_SECRET_ACCESS_KEY": os.environ.get("AWS_SECRET_ACCESS_KEY", "local"),
         "AWS_REGION": os.environ.get("AWS_REGION", "us-east-1"),

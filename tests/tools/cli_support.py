@@ -14,7 +14,7 @@ DEADLINE_SECONDS = 90
 def environment(**variables):
     """Without the keys, profiles and kubeconfig of whoever runs the tests."""
     return {
-        "PATH": os.environ["PATH"],
+        **conformance.SEARCH_PATHS,
         "AWS_REGION": conformance.REGION,
         "AWS_ACCESS_KEY_ID": conformance.ACCESS_KEY,
         "AWS_SECRET_ACCESS_KEY": conformance.SECRET_KEY,

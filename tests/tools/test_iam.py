@@ -86,6 +86,7 @@ def test_a_session_tag_limits_a_role_to_one_tenant(node: str, table: str) -> Non
 
 def test_the_aws_cli_creates_users_and_pages_through_them(node: str, tmp_path: Path) -> None:
     environment = {
+        **conformance.SEARCH_PATHS,
         "AWS_ACCESS_KEY_ID": conformance.ACCESS_KEY,
         "AWS_SECRET_ACCESS_KEY": conformance.SECRET_KEY,
         "AWS_DEFAULT_REGION": conformance.REGION,

@@ -11,7 +11,7 @@ import tarfile
 
 import pytest
 import yaml
-from conftest import ROOT
+from conftest import ROOT, conformance
 from test_package_services import one, package, run
 
 pytestmark = pytest.mark.long
@@ -171,7 +171,7 @@ def test_the_image_for_local_use_serves_as_the_compose_file_starts_it(out, tmp_p
         try:
             assert container.stdout.readline() == b"up\n"
             client = ["nsenter", "--net", f"--target={container.pid}", sys.executable, "-c", CONTAINER_CLIENT, port]
-            subprocess.run(client, cwd=ROOT / "tests/tools", env={"PATH": os.environ["PATH"]}, timeout=60, check=True)
+            subprocess.run(client, cwd=ROOT / "tests/tools", env=conformance.SEARCH_PATHS, timeout=60, check=True)
         finally:
             container.terminate()
     assert container.returncode == 0
