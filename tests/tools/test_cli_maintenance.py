@@ -1,4 +1,4 @@
-"""`stator raise-formats` and `backup-store`. The commands that need several nodes are in test_cli_cluster.py."""
+"""`stator raise-formats`, `backup-store` and `trim-stream`. The commands that need several nodes are in test_cli_cluster.py."""
 
 import os
 import pathlib
@@ -53,3 +53,34 @@ def test_a_last_backup_is_abandoned_only_with_consent(node: str) -> None:
     assert "add --yes to delete" in abandon("never-made", code=1).err
     assert "not a valid name" in abandon("../check", "--yes", code=1).err
     assert "No deleted table named never-made" in abandon("never-made", "--yes", code=1).err
+
+
+def test_a_stream_is_trimmed_only_with_consent_and_after_its_readers_are_named(tmp_path: pathlib.Path) -> None:
+    with dev_node(tmp_path / "node") as url:
+        stator, client = Stator("--endpoint", url), conformance.make_client(url)
+        streams = conformance.client_of(url, conformance.REGION, "dynamodbstreams")
+        table = conformance.create_table(
+            client, StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+        )
+        for number in range(3):
+            client.put_item(TableName=table, Item={"pk": {"S": "a"}, "text": {"S": str(number) * 100_000}})
+        stream = client.describe_table(TableName=table)["Table"]["LatestStreamArn"]
+
+        def records(limit: int) -> int:
+            count = 0
+            for shard in streams.describe_stream(StreamArn=stream)["StreamDescription"]["Shards"]:
+                start = {"StreamArn": stream, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
+                iterator = streams.get_shard_iterator(**start)["ShardIterator"]
+                count += len(streams.get_records(ShardIterator=iterator, Limit=limit)["Records"])
+            return count
+
+        assert records(1) == 1
+        assert "These readers may lose records" in stator("trim-stream", table, "--keep=0s", "--dry-run").out
+        assert "add --yes to delete" in stator("trim-stream", table, "--keep=0s", code=1).err
+        assert "removed 0 B" in stator("trim-stream", table, "--keep=1h", "--yes").out
+        assert records(10) == 3
+        assert "removed 29" in stator("trim-stream", table, "--keep=0s", "--yes").out
+        assert records(10) == 0
+        assert stator("get", table, "pk=a").out.count("2") == 100_000
+        assert "absent" in stator("trim-stream", "absent", "--keep=0s", "--yes", code=1).err
+        assert "Raft log" in eventually(lambda: stator("status", "--space", code=None).out.partition("FULL IN")[2])

@@ -170,7 +170,8 @@ groups:
         annotations:
           summary: "The disk of storage node {{ $labels.instance }} is full"
           description: >-
-            All groups with a replica on this disk refuse writes that add data. Enlarge the volume, or delete tables or items.
+            The groups with a replica on this disk go on without it, or else refuse writes that add data.
+            Enlarge the volume, or free what `stator status --space` names.
       # Compactions and the log take and return room all the time. So the trend is that of six hours, and has to last.
       - alert: StatorDiskFillingUp
         expr: |
@@ -185,7 +186,7 @@ groups:
         annotations:
           summary: "The disk of storage node {{ $labels.instance }} is nearly full, or will be within a day"
           description: >-
-            Enlarge the volume, or delete tables or items. Writes that add data are refused once only the reserve is free.
+            Enlarge the volume, or free what `stator status --space` names. The node stores no more data once only the reserve is free.
       - alert: StatorDamageFound
         expr: increase(stator_scrub_damage_total[1h]) > 0
         labels: {severity: warning}

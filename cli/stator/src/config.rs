@@ -35,11 +35,11 @@ pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
     SearchOptions, SortKeyOptions, SqlOptions, UpdateOptions,
 };
-pub use self::maintenance::{BackupStoreCommand, MaintenanceCommand};
+pub use self::maintenance::{BackupStoreCommand, MaintenanceCommand, TrimStreamOptions};
 pub use self::migrate::{
     MigrateCommand, MigrateFinishOptions, MigrateOptions, MigrationName, SourceOptions,
 };
-pub use self::plan::PlanOptions;
+pub use self::plan::{PlanOptions, StreamView};
 pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion};
 pub use self::security::{AuditCommand, KeysCommand, VerifyOptions};
 pub use self::tables::{

@@ -42,5 +42,6 @@ mod tables;
 mod target;
 mod top;
 mod trigger;
+mod trim_stream;
 mod usage;
 mod wait;

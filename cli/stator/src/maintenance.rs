@@ -12,7 +12,7 @@ use crate::output::{harmless, print, say};
 use crate::replica::segment;
 use crate::run::NO;
 use crate::target::{Link, Target};
-use crate::{confirm, drain};
+use crate::{confirm, drain, trim_stream};
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<ExitCode> {
@@ -49,6 +49,9 @@ pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<
         }
         MaintenanceCommand::RaiseFormats { level, yes } => {
             raise_formats(target, &link().await?.admin, level, yes).await
+        }
+        MaintenanceCommand::TrimStream(options) => {
+            trim_stream::run(&link().await?.admin, options, &target.tasks).await
         }
         MaintenanceCommand::BackupStore(BackupStoreCommand::Check { contents }) => {
             let Link { admin, mut route, .. } = link().await?;

@@ -116,7 +116,10 @@ impl Contents {
 
     fn add_status(&mut self, seen: &Seen, target: &Target) {
         let commands = target.commands();
-        self.add("status.txt", Ok(seen.text(&commands, true)));
+        self.add(
+            "status.txt",
+            Ok(seen.text(&commands, crate::status::Details { groups: true, space: true })),
+        );
         self.add_json("status.json", Ok(seen.json(&commands)));
         let Some(metrics) = &seen.metrics else {
             let reason = "metrics: the node returned none; use GET /metrics on each ops port";

@@ -64,9 +64,16 @@ struct Cache {
     capacity_bytes: u64,
 }
 
+/// The optional parts of the status for people.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Details {
+    pub(crate) groups: bool,
+    pub(crate) space: bool,
+}
+
 /// The exit code is 3 if something needs attention.
 pub(crate) async fn run(target: &Target, options: StatusOptions) -> Result<ExitCode> {
-    let StatusOptions { groups, output } = options;
+    let StatusOptions { groups, space, output } = options;
     let link = target.link(Patience::Short).await;
     let seen = match link {
         Err(error) if target.installation.is_none() => return Err(error),
@@ -74,7 +81,7 @@ pub(crate) async fn run(target: &Target, options: StatusOptions) -> Result<ExitC
     };
     let commands = target.commands();
     match output {
-        Output::Table => print(&seen.text(&commands, groups)).await?,
+        Output::Table => print(&seen.text(&commands, Details { groups, space })).await?,
         Output::Json => print_json(&seen.json(&commands)).await?,
     }
     let is_healthy = is_healthy(&findings::of(&seen, &commands));
@@ -114,8 +121,8 @@ impl Seen {
         Ok(Self { kubernetes: Some(objects), ..seen })
     }
 
-    pub(crate) fn text(&self, commands: &Commands, with_groups: bool) -> String {
-        text::of(self, &findings::of(self, commands), with_groups)
+    pub(crate) fn text(&self, commands: &Commands, details: Details) -> String {
+        text::of(self, &findings::of(self, commands), details)
     }
 
     pub(crate) fn json(&self, commands: &Commands) -> Value {

@@ -41,6 +41,8 @@ pub enum UnfitCause {
     Damage,
     /// The node lacks the master key.
     MasterKey,
+    /// The node's disk is nearly full.
+    DiskSpace,
     /// A cause of a later release.
     #[serde(other)]
     Other,

@@ -2,6 +2,7 @@
 
 mod action;
 mod backups;
+mod disks;
 mod groups;
 mod world;
 
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::action::Action;
 use self::groups::{needs_way_out, of_groups};
-use super::text::{counted, shell_word, size};
+use super::text::{counted, shell_word};
 use super::{ClusterStatus, NodeCause, NodeState, NodeStatus, Rollback, UnfitCause};
 
 /// The worst sorts first.
@@ -101,7 +102,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.extend(
             of_rollback(node, cluster, commands).or_else(|| of_state(node, cluster, commands)),
         );
-        found.extend(of_disk(node, commands));
+        found.extend(disks::of_disk(node, cluster, commands));
         found.extend(of_data(node, commands));
         found.extend(of_credentials(node));
     }
@@ -263,23 +264,6 @@ fn action_for(node: &NodeStatus, cluster: &ClusterStatus) -> Action {
     }
 }
 
-fn of_disk(node: &NodeStatus, commands: &Commands) -> Option<Finding> {
-    let disk = node.disk.as_ref()?;
-    let remedy = match commands.kubectl {
-        Some(_) => "delete tables or items, or raise spec.volume.size of the StorageCluster",
-        None => "delete tables or items, or enlarge the volume",
-    };
-    let usable = disk.free_bytes.saturating_sub(disk.reserved_bytes);
-    let name = &node.name;
-    if disk.is_short {
-        let what = format!("the disk of {name} is full: writes that add data are refused");
-        return Some(Severity::Error.finding(what, remedy));
-    }
-    (usable < disk.size_bytes / 10).then(|| {
-        Severity::Note.finding(format!("the disk of {name} has space for {}", size(usable)), remedy)
-    })
-}
-
 fn of_credentials(node: &NodeStatus) -> Option<Finding> {
     node.has_unusable_credentials.then(|| {
         Severity::Warning.finding(
@@ -303,7 +287,9 @@ fn of_data(node: &NodeStatus, commands: &Commands) -> Vec<Finding> {
         let what = format!("{name} has damaged data: {}", damage.description);
         found.push(Severity::Warning.finding(what, remedy).with(Action::Wait));
     }
-    if let Some(reason) = &node.unfit_to_lead {
+    // A disk that is nearly full has its own finding.
+    let is_for_space = node.unfit_cause == Some(UnfitCause::DiskSpace);
+    if let Some(reason) = node.unfit_to_lead.as_ref().filter(|_| !is_for_space) {
         let what = format!("{name} lets other nodes lead: {reason}");
         let (remedy, action) = remedy_for_unfit(node.unfit_cause);
         found.push(Severity::Warning.finding(what, remedy).with(action));
@@ -327,7 +313,9 @@ fn remedy_for_unfit(cause: Option<UnfitCause>) -> (&'static str, Action) {
         Some(UnfitCause::MasterKey) => {
             return ("put that key into its master key file; it reloads the file", Action::Other);
         }
-        Some(UnfitCause::Disk | UnfitCause::Damage) => "if this persists, check its disk",
+        Some(UnfitCause::Disk | UnfitCause::DiskSpace | UnfitCause::Damage) => {
+            "if this persists, check its disk"
+        }
         Some(UnfitCause::Network) => "if this persists, check its network",
         Some(UnfitCause::Pause) => "if this persists, check its CPU limit and swapping",
         Some(UnfitCause::Other) | None => "if this persists, check its disk and its network",

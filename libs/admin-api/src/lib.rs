@@ -11,6 +11,7 @@
 //! /v1/nodes/{name}/keep` answer [`RemoveNodeResponse`]. `GET /v1/metrics` answers [`MetricsResponse`].
 //! `POST /v1/scrub` answers [`ScrubResponse`]. `POST /v1/choose-state` takes [`ChooseStateRequest`] and answers
 //! [`ChooseStateResponse`]. `POST /v1/trust-clock` answers [`TrustClockResponse`].
+//! `POST /v1/tables/{name}/trim-stream/preview` answers [`TrimPreview`], and `POST /v1/tables/{name}/trim-stream` answers [`TrimResponse`].
 //!
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
@@ -29,6 +30,7 @@ mod restore;
 mod restored;
 mod rollback;
 mod scrub;
+mod space;
 pub mod text;
 mod world;
 
@@ -51,6 +53,10 @@ pub use restore::{
 pub use restored::{RestoreState, RestoredResponse, TableContents};
 pub use rollback::{ChooseStateRequest, ChooseStateResponse, Rollback};
 pub use scrub::{Damage, DamageKind, ScrubBegun, ScrubPass, ScrubResponse, ScrubStatus};
+pub use space::{
+    SpaceKind, SpaceStatus, SpaceUse, StreamReader, TrimPreview, TrimPreviewRequest, TrimRequest,
+    TrimResponse,
+};
 pub use world::{ClockJump, ReplaceNodeRequest, Stranger, TrustClockResponse};
 
 /// The service name in the signature of an admin request.
@@ -177,6 +183,12 @@ pub struct NodeStatus {
     /// The disk; absent for a node that stores in memory, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskStatus>,
+    /// What takes the space on the disk. Absent below format level 4, and from a release that does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub space: Option<SpaceStatus>,
+    /// The groups whose writes the node does not store, because its disk is full. They go on with their other voters.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paused_groups: Vec<u32>,
     /// The level of formats that a program must know to open the node's volume; 0 from a release that does not report
     /// it.
     pub format_level: u8,
@@ -223,7 +235,7 @@ pub struct DiskStatus {
     pub free_bytes: u64,
     /// The bytes that are kept free: writes that add data are refused before they use them.
     pub reserved_bytes: u64,
-    /// Whether less than the reserve is free, so that writes that add data are refused.
+    /// Whether less than the reserve is free. The node's groups then refuse writes that add data, unless it has paused them.
     pub is_short: bool,
 }
 

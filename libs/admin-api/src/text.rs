@@ -20,6 +20,14 @@ pub fn size(bytes: u64) -> String {
     format!("{amount:.1} PiB")
 }
 
+/// A time span in its largest unit that gives at least 2, rounded down.
+pub fn span(seconds: u64) -> String {
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let unit = units.into_iter().find(|(length, _)| seconds >= 2 * length);
+    let (length, name) = unit.unwrap_or((1, "second"));
+    counted(seconds / length, name)
+}
+
 /// A word of a command that somebody may paste into a shell.
 pub fn shell_word(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@,".contains(c);

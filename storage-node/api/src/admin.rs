@@ -12,6 +12,7 @@ mod metrics;
 mod permission;
 mod replication;
 mod restore;
+mod streams;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -94,6 +95,8 @@ impl Admin {
             .route("/v1/scrub", Scrub, post(scrub))
             .route("/v1/tables/{name}/partitions", Read, get(partitions))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
+            .route("/v1/tables/{name}/trim-stream", TrimStream, post(streams::trim))
+            .route("/v1/tables/{name}/trim-stream/preview", TrimStream, post(streams::preview))
             .route("/v1/usage", OfTables, get(figures::usage))
             .route("/v1/tables/{name}/replication", ManageReplication, post(replication::change))
             .route(
@@ -224,9 +227,10 @@ async fn trust_clock(admin: Permitted) -> Response {
 
 /// Reads a body that may be left out.
 fn optional_body<T: Default + serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
-    if body.is_empty() {
-        return Ok(T::default());
-    }
+    if body.is_empty() { Ok(T::default()) } else { required_body(body) }
+}
+
+fn required_body<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body)
         .map_err(|problem| ApiError::validation(format!("The body cannot be read: {problem}")))
 }

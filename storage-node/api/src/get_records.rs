@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Deserialize;
+use stator_catalog::message::StreamPage;
 use stator_model::error::ApiError;
 use stator_model::operations::{
     GetRecordsRequest, GetRecordsResponse, Operation, Record, RecordEvent,
 };
 use stator_model::value::Item;
 use stator_streams::StreamSource;
+use stator_streams::readers::{Reached, Reader};
 use stator_table::change_log::{ChangePosition, StreamEvent, StreamRecord};
 use stator_table::codec::{CodecError, decode_attributes};
 use stator_table::keys::StorageId;
@@ -81,6 +83,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             tracing::error!(%problem, "a stream record cannot be read");
             ApiError::internal("a stream record cannot be read")
         })?;
+    note_reader(&call, &source, &place, &page, records.last());
     let next = ShardPlace {
         from: page.next,
         // Once a record of that time or later was found, all records after it are wanted.
@@ -106,6 +109,28 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         &answer,
     );
     Ok(answer)
+}
+
+/// Notes how far the caller has read, for the preview of a trim. `last` is the last record of `page`.
+fn note_reader(
+    call: &Call<'_>,
+    source: &StreamSource,
+    place: &ShardPlace,
+    page: &StreamPage,
+    last: Option<&Record>,
+) {
+    let (cluster, partition_id) = (&call.database.cluster, place.partition_id);
+    let now_millis = cluster.now_millis();
+    let reached = match last {
+        _ if page.at_end && source.has_ended_in(partition_id) => Reached::End,
+        Some(record) => Reached::Time(record.approximate_creation_date_time * 1_000),
+        None if page.at_end || page.next > place.from => Reached::Unknown,
+        None => Reached::Time(now_millis),
+    };
+    let caller = call.requester.identity.caller(cluster.account_id()).arn().to_owned();
+    let address = call.requester.peer.address;
+    let reader = Reader { storage_id: source.storage_id, partition_id, caller, address };
+    call.database.streams.readers.note(reader, reached, now_millis);
 }
 
 /// Decodes a stored stream record into the form that `GetRecords` returns.

@@ -48,7 +48,7 @@ pub use self::readers::{
 use self::reshape::{ReshapeAnswer, ReshapeMessage};
 use self::scrub::{ScrubAnswer, ScrubRequest};
 pub use self::streams::{
-    ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
+    ReaderProgress, ShardOutcome, StreamAnswer, StreamAsk, StreamMessage, StreamPage, StreamPlace,
 };
 use self::transactions::{TransactionAnswer, TransactionRequest};
 use crate::rows::PartitionRow;
@@ -166,6 +166,8 @@ pub enum DataRequest {
     Carry(global::CarryAsk),
     /// Searches one partition of a vector index. Since format level 4.
     Search(vectors::SearchMessage),
+    /// Report who has read the streams of this table through you. Release 0.4 refuses it.
+    StreamReaders(StorageId),
 }
 
 /// The answer of another node.
@@ -246,6 +248,8 @@ pub enum DataAnswer {
     Carried(global::CarriedPage),
     /// Answers [`DataRequest::Search`].
     Searched(vectors::Searched),
+    /// To `StreamReaders`.
+    StreamReaders(Vec<ReaderProgress>),
 }
 
 /// Why a node did not do what it was asked.

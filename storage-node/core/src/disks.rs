@@ -1,44 +1,85 @@
-//! Writes that add data are refused while a disk that would hold them is short of space.
+//! What a node does while its own disk, or that of another voter, is short of space (ADR 0065).
 //!
-//! Every replica writes the same data, so the fullest disk decides. If a majority with space were enough, the full node would
-//! stop, and it could not follow the deletions that free space. Only nodes that answer are considered: others may be
-//! gone for ever. `rooms/health/src/disks.rs` asks them.
+//! A group refuses writes that add data while a voter that would store them is short of space. If the other voters have ample space,
+//! the full node pauses its replica instead, and the group goes on without it. `rooms/health/src/disks.rs` asks the other nodes.
 
-use std::collections::BTreeMap;
+mod survey;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use stator_admin_api::DiskStatus;
 use stator_catalog::rows::PartitionRow;
 use stator_catalog::{CatalogState, Table};
 use stator_model::error::ApiError;
-use stator_replication::{GroupId, NodeId};
+use stator_replication::GroupId;
 use stator_volume::disk::{Disk, shortage_text};
 
+use self::survey::is_nearly_full;
+pub use self::survey::{PeerDisk, Survey};
 use super::Cluster;
 
-/// This node's disk, and the disks of other nodes that are short of space.
+/// This node's disk, and what it knows of the others.
 pub struct Disks {
     /// The disk under this node's data directory.
     pub own: Disk,
-    /// The disks of other nodes that are low on space.
-    short: Mutex<Arc<BTreeMap<NodeId, DiskStatus>>>,
+    survey: Mutex<Arc<Survey>>,
+    /// Whether `survey` has a short disk. Every write reads this.
+    is_peer_short: AtomicBool,
+    avoids_leading: AtomicBool,
 }
 
 impl Disks {
-    /// Begins with this node's disk, and knows of no shortage on other nodes.
+    /// Begins with this node's disk, and knows nothing of other nodes.
     pub fn new(own: Disk) -> Self {
-        Self { own, short: Mutex::default() }
+        let (is_peer_short, avoids_leading) = Default::default();
+        Self { own, survey: Mutex::default(), is_peer_short, avoids_leading }
     }
 
-    /// Replaces the list of other nodes whose disks are short of space.
-    pub fn set_short(&self, short: BTreeMap<NodeId, DiskStatus>) {
-        *self.short.lock() = Arc::new(short);
+    /// Replaces what this node knows of the others.
+    pub fn set_survey(&self, survey: Survey) {
+        let is_peer_short = survey.peers.values().any(|peer| peer.disk.is_short);
+        *self.survey.lock() = Arc::new(survey);
+        self.is_peer_short.store(is_peer_short, Ordering::Relaxed);
+    }
+
+    /// Whether this node, or another that answers, is short of space.
+    pub fn is_any_short(&self) -> bool {
+        self.own.status().is_short || self.is_peer_short.load(Ordering::Relaxed)
+    }
+
+    /// Whether this node's disk is nearly full, and other nodes have the space to lead in its place.
+    pub fn avoids_leading(&self) -> bool {
+        self.avoids_leading.load(Ordering::Relaxed)
+    }
+
+    fn survey(&self) -> Arc<Survey> {
+        Arc::clone(&self.survey.lock())
     }
 }
 
 impl Cluster {
-    /// Refuses more data for a partition while a disk is short that holds it, or a global index of its table.
+    /// Pauses and resumes this node's replicas for the state `own` of its disk, and decides whether it leads. Returns the paused ones.
+    ///
+    /// The meta group never pauses, because it is small and the node cannot serve without it.
+    pub fn adapt_to_disk(&self, own: &DiskStatus) -> Vec<GroupId> {
+        let (survey, state) = (self.disks.survey(), self.catalog.current());
+        let is_nearly_full = is_nearly_full(own, self.disks.avoids_leading());
+        let (mut paused, mut avoids_leading) = (Vec::new(), false);
+        for (id, local) in self.groups.all().iter().filter(|(id, _)| **id != GroupId::META) {
+            let group = (*id, state.groups.get(id).map_or(&[][..], |row| &row.voters));
+            avoids_leading |= is_nearly_full && survey.has_ample_majority(group);
+            let is_paused = survey.pauses(self.node_id(), own, group)
+                && local.replica.leader() != Some(self.node_id());
+            local.replica.set_paused(is_paused);
+            paused.extend(is_paused.then_some(*id));
+        }
+        self.disks.avoids_leading.store(avoids_leading, Ordering::Relaxed);
+        paused
+    }
+
+    /// Refuses more data for a partition while a disk is short that would hold it, or a global index of its table.
     ///
     /// # Errors
     /// A 503 that names the disk.
@@ -47,7 +88,7 @@ impl Cluster {
         table: &Table,
         partition: &PartitionRow,
     ) -> Result<(), ApiError> {
-        if !self.disks.own.status().is_short && self.disks.short.lock().is_empty() {
+        if !self.disks.is_any_short() {
             return Ok(());
         }
         let of_indexes = table.row.global_indexes.iter().flat_map(|index| &index.partitions);
@@ -55,25 +96,19 @@ impl Cluster {
         self.check_disk_space_in(&self.catalog.current(), groups)
     }
 
-    /// Refuses more data with a 503 while a voter of any of `groups` is short of disk space.
+    /// Refuses more data with a 503 while any of `groups` has a voter that is short of disk space and would have to store it.
     pub fn check_disk_space_in(
         &self,
         state: &CatalogState,
         groups: impl IntoIterator<Item = GroupId>,
     ) -> Result<(), ApiError> {
-        let others = Arc::clone(&self.disks.short.lock());
-        let mine = self.disks.own.status();
-        for group in groups {
-            let group = state.groups.get(&group);
-            for voter in group.iter().flat_map(|group| &group.voters) {
-                let short = if *voter == self.node_id() {
-                    Some(&mine).filter(|mine| mine.is_short)
-                } else {
-                    others.get(voter)
-                };
-                if let Some(disk) = short {
-                    return Err(disk_space_error(&self.name_of(*voter), disk));
-                }
+        let (survey, own) = (self.disks.survey(), self.disks.own.status());
+        for row in groups.into_iter().filter_map(|group| state.groups.get(&group)) {
+            let local = self.groups.get(row.group_id);
+            let is_paused = local.is_some_and(|it| it.replica.is_paused() && !it.replica.leads());
+            let me = (self.node_id(), &own, is_paused);
+            if let Some((voter, disk)) = survey.obstacle(me, (row.group_id, &row.voters)) {
+                return Err(disk_space_error(&self.name_of(voter), disk));
             }
         }
         Ok(())

@@ -339,7 +339,10 @@ impl Cluster {
         if answer.is_ok()
             || !matches!(
                 request,
-                DataRequest::TableSizes | DataRequest::Metrics | DataRequest::Reshape(_)
+                DataRequest::TableSizes
+                    | DataRequest::Metrics
+                    | DataRequest::Reshape(_)
+                    | DataRequest::StreamReaders(_)
             )
         {
             self.reach.note(node, answer.is_ok());

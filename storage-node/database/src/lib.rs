@@ -199,6 +199,7 @@ impl Database {
             rollbacks: Arc::clone(&rollbacks),
             credentials: std::sync::OnceLock::new(),
             surveyed: metrics.surveyed,
+            space: stator_status::Space::default(),
             registry: options.registry,
         }));
         Self {

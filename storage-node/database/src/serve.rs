@@ -78,6 +78,7 @@ impl Database {
             DataRequest::Stream(ask) => {
                 streams.stream_for_router(ask).await.map(DataAnswer::Stream)
             }
+            DataRequest::StreamReaders(id) => Ok(DataAnswer::StreamReaders(streams.readers.of(id))),
             DataRequest::Deliver(parcel) => indexes.take_parcel(parcel).await.map(done),
             DataRequest::Backfill(ask) => {
                 indexes.backfill_as_leader(&ask).await.map(DataAnswer::Backfilled)

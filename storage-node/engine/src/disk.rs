@@ -18,7 +18,7 @@ use crate::lsm::{self, LsmEngine};
 use crate::tree::files::io_error;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    FjallEngine, IsCold, Keyspace, ScanIterator, WriteBatch,
+    FjallEngine, IsCold, Keyspace, Sample, ScanIterator, WriteBatch,
 };
 
 const WRITERS_END_WITHIN: Duration = Duration::from_millis(100);
@@ -306,6 +306,14 @@ impl Engine for DiskEngine {
     fn set_short_of_room(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::SeqCst);
         self.serving().set_short_of_room(is_short);
+    }
+
+    fn is_short_of_space(&self) -> bool {
+        self.is_short.load(Ordering::SeqCst)
+    }
+
+    fn sample(&self, keyspace: Keyspace) -> Result<Vec<Sample>, EngineError> {
+        self.serving().sample(keyspace)
     }
 
     fn watches(&self) -> Option<&Watches> {

@@ -78,6 +78,17 @@ impl Default for EngineOptions {
     }
 }
 
+/// One row of [`Engine::sample`].
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Sample {
+    /// The key of the row.
+    pub key: Bytes,
+    /// The bytes on disk that the row stands for.
+    pub size_bytes: u64,
+    /// Whether the row was deleted or overwritten, so that a compaction will remove it.
+    pub is_garbage: bool,
+}
+
 /// The order in which a scan yields its keys.
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
 pub enum Direction {
@@ -320,6 +331,21 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Tells the engine whether the disk is short of room. If it is, the engine first of all frees the space of deleted rows.
     fn set_short_of_room(&self, _is_short: bool) {}
+
+    /// Returns what [`Engine::set_short_of_room`] has last said.
+    fn is_short_of_space(&self) -> bool {
+        false
+    }
+
+    /// Returns a random sample of the rows in the table files of `keyspace`, weighted by their size on disk.
+    ///
+    /// Its cost does not depend on the size of the keyspace. It is empty if the engine cannot sample its files.
+    ///
+    /// # Errors
+    /// [`EngineError::Io`] when the store cannot be read.
+    fn sample(&self, _keyspace: Keyspace) -> Result<Vec<Sample>, EngineError> {
+        Ok(Vec::new())
+    }
 
     /// About how many bytes the next compactions may write before they remove anything.
     fn compaction_size_bytes(&self) -> u64 {

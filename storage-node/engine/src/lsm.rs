@@ -38,7 +38,7 @@ use crate::tree::files::io_error;
 use crate::tree::verify;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    IsCold, Keyspace, ScanIterator, WriteBatch, is_empty_range,
+    IsCold, Keyspace, Sample, ScanIterator, WriteBatch, is_empty_range,
 };
 
 /// A larger batch would hold up the caller's thread for more than a fraction of a millisecond.
@@ -178,6 +178,12 @@ impl Engine for LsmEngine {
 
     fn set_short_of_room(&self, is_short: bool) {
         self.core.set_short(is_short);
+    }
+
+    fn sample(&self, keyspace: Keyspace) -> Result<Vec<Sample>, EngineError> {
+        let view = self.core.view();
+        let samples = garbage::sample(&view, keyspace)?;
+        Ok(samples.into_iter().flat_map(|(_, samples)| samples).collect())
     }
 
     fn set_cold(&self, is_cold: IsCold) {

@@ -57,8 +57,25 @@ impl Replica {
     }
 
     /// Whether the replica's data may be read. Ask again after a read: it counts only if the data was readable to its end.
+    ///
+    /// A paused replica is not readable, because it can be hours behind.
     pub fn is_readable(&self) -> bool {
-        self.handle.is_readable()
+        self.handle.is_readable() && !self.handle.is_paused()
+    }
+
+    /// Makes the replica refuse new log entries, or accept them again.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.handle.set_paused(is_paused);
+    }
+
+    /// Whether the replica refuses new log entries.
+    pub fn is_paused(&self) -> bool {
+        self.handle.is_paused()
+    }
+
+    /// Whether a snapshot is replacing the replica's data.
+    pub fn is_installing(&self) -> bool {
+        self.handle.is_installing()
     }
 
     /// Keeps this node from evaluating requests even while it leads, until it knows whether its clock is right.

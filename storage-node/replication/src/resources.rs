@@ -13,6 +13,7 @@ use crate::levels::Levels;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
 use crate::rpc::{Links, Transport};
+use crate::snapshot::turns::Turns;
 use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
 use crate::state::outcomes::RecentOutcomes;
@@ -29,6 +30,7 @@ pub(crate) struct Resources {
     pub(crate) outcomes: Arc<RecentOutcomes>,
     /// Held by the one group that sheds its old outcomes.
     pub(crate) shedding: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) snapshot_turns: Arc<Turns>,
     pub(crate) data: Arc<dyn GroupData>,
     /// Holds the log, and the snapshots that the node receives.
     pub(crate) directory: Arc<dyn LogDirectory>,
@@ -75,6 +77,7 @@ impl Resources {
             levels: Arc::default(),
             outcomes: Arc::default(),
             shedding: Arc::default(),
+            snapshot_turns: Arc::default(),
             writer: EngineWriter::start(engine.clone(), execution, &owner),
             checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),
             engine,

@@ -8,6 +8,7 @@
 
 pub(crate) mod install;
 pub(crate) mod outbox;
+pub(crate) mod turns;
 
 use std::io;
 use std::ops::Bound;
@@ -17,6 +18,7 @@ use std::sync::atomic::AtomicBool;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use stator_engine::{Direction, EngineError, EngineSnapshot, Keyspace};
 
+use self::turns::Turn;
 use crate::directory::{LogDirectory, LogFile};
 use crate::ids::GroupId;
 use crate::state::rows::{AppliedState, get_ranges, put_ranges, replicated_range};
@@ -45,6 +47,7 @@ pub(crate) enum SnapshotData {
         file: String,
         /// Set when the install has taken the file over and will remove it.
         is_accepted: Arc<AtomicBool>,
+        turn: Turn,
     },
     /// The engine itself, as far as it is persisted. It tells Raft how far the log may be purged, and is never sent.
     Persisted,

@@ -29,6 +29,7 @@ use crate::raft::{
 use crate::resources::Resources;
 use crate::snapshot::install::Installer;
 use crate::snapshot::outbox::Outbox;
+use crate::snapshot::turns::Turn;
 use crate::snapshot::{SnapshotData, SnapshotView};
 use crate::state::checkpoint::Checkpoint;
 use crate::state::counters::Counters;
@@ -347,7 +348,7 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &RaftSnapshotMeta,
         snapshot: SnapshotData,
     ) -> io::Result<()> {
-        let SnapshotData::Received { file, is_accepted } = snapshot else {
+        let SnapshotData::Received { file, is_accepted, turn } = snapshot else {
             return Err(io::Error::other("a view of this node is not to be installed"));
         };
         self.settle().await?;
@@ -370,6 +371,7 @@ impl RaftStateMachine<Types> for StateMachine {
             progress: self.progress.clone(),
             resources: self.resources.clone(),
             _writer: self.progress.writer(),
+            _turn: turn,
         };
         let owner = self.resources.owner.clone();
         let install = async move {
@@ -438,6 +440,7 @@ struct Install {
     progress: Arc<Progress>,
     resources: Resources,
     _writer: TaskTrackerToken,
+    _turn: Turn,
 }
 
 impl Install {

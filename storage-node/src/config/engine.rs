@@ -22,6 +22,10 @@ pub struct EngineArgs {
     /// Threads for compactions, 1 to 3. With two, items have their own; with three, change logs do too. Default: half of the processors.
     #[arg(long, env = "STATOR_COMPACTION_THREADS", value_parser = value_parser!(u32).range(1..=3))]
     pub compaction_threads: Option<u32>,
+    /// The processor time that the node can count on, in thousandths of a processor, such as the CPU request of its pod. The pace and the threads
+    /// of background work follow it. Default, and with 0: all processors that the node may use.
+    #[arg(long, env = "STATOR_CPU_REQUEST_MILLIS")]
+    pub cpu_request_millis: Option<u32>,
     /// Bytes for the codes of vector indexes. Searches read the vectors that do not fit from disk. Default: an eighth of what the cgroup's memory limit has
     /// beyond 256 MiB, or 256 MiB without a limit.
     #[arg(long, env = "STATOR_VECTOR_CACHE_BYTES")]
@@ -47,6 +51,9 @@ impl EngineArgs {
     }
 
     fn options_within(self, limit_bytes: Option<u64>, processors: u32) -> EngineOptions {
+        let requested = self.cpu_request_millis.filter(|millis| *millis > 0);
+        let processors =
+            requested.map_or(processors, |millis| millis.div_ceil(1_000).min(processors));
         // Without a limit, other programs may need the machine's memory. The page cache uses what they leave.
         let limit_bytes = limit_bytes.unwrap_or(512 * MIB);
         let cache_bytes = (limit_bytes.saturating_sub(256 * MIB) / 4).max(16 * MIB);
@@ -90,5 +97,12 @@ mod tests {
             ..unset
         };
         assert_eq!(sized(set, Some(16_384), 32), (9, 5, 2));
+        let threads = |millis, processors| {
+            sized(EngineArgs { cpu_request_millis: Some(millis), ..unset }, None, processors).2
+        };
+        assert_eq!(
+            [threads(250, 32), threads(3_500, 32), threads(0, 32), threads(8_000, 2)],
+            [1, 2, 3, 1]
+        );
     }
 }

@@ -167,6 +167,30 @@ pub(crate) fn decode_with_rest<'a, T: Deserialize<'a>>(
     postcard::take_from_bytes(body).map_err(|_| CodecError::Corrupt("a change record"))
 }
 
+/// Whom a row of the changes keyspace is kept for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeptFor {
+    /// The table's streams.
+    Stream,
+    /// Its global indexes.
+    Index,
+    /// The archive and other Regions.
+    Readers,
+}
+
+/// Returns the partition of a key of the changes keyspace, and whom its row is kept for.
+#[must_use]
+pub fn owner_of(key: &[u8]) -> Option<(u64, KeptFor)> {
+    let (kind, rest) = key.split_first()?;
+    let kept_for = match *kind {
+        STREAM | MARK | TRIMMED => KeptFor::Stream,
+        OUTBOX => KeptFor::Index,
+        CHANGE | READER => KeptFor::Readers,
+        _ => return None,
+    };
+    Some((u64::from_be_bytes(*rest.first_chunk()?), kept_for))
+}
+
 /// Prefix of all stream records of a partition, of every epoch.
 #[must_use]
 pub fn stream_prefix(partition_id: u64) -> Vec<u8> {

@@ -449,8 +449,18 @@ impl Cluster {
         Self::start_with(3, |at| vec![format!("--tls-dir={}", directory(at).display())])
     }
 
-    fn start_with(count: usize, flags: impl Fn(usize) -> Vec<String>) -> Self {
+    /// Three nodes, of which the last keeps its data in the existing folder `volume`.
+    pub(crate) fn start_with_last_on(volume: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(volume, dir.path().join("node-2")).unwrap();
+        Self::start_in(dir, 3, |_| vec!["--insecure".to_owned()])
+    }
+
+    fn start_with(count: usize, flags: impl Fn(usize) -> Vec<String>) -> Self {
+        Self::start_in(tempfile::tempdir().unwrap(), count, flags)
+    }
+
+    fn start_in(dir: TempDir, count: usize, flags: impl Fn(usize) -> Vec<String>) -> Self {
         let credentials = dir.path().join("credentials.json");
         let file = json!({"credentials": [
             {"accessKeyId": KEY_ID, "secretAccessKey": SECRET, "principal": "root"},

@@ -18,6 +18,7 @@ mod descriptors;
 mod fixture;
 mod formats;
 mod formats_of_dev;
+mod full_node;
 mod growing;
 mod harness;
 mod histories;

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use stator_engine::{DiskEngine, Engine as _, EngineOptions, Journal, Keyspace, WriteBatch};
 use tempfile::TempDir;
 
-use crate::clocks;
 use crate::harness::{Client, Process, eventually, pk};
+use crate::streams::{TABLE, latest_stream, read_stream, set_stream};
 
 /// The free space on the full disk: enough for a start, and less than the reserve of a node with 54 MB of items.
 const FREE_MIB: u64 = 58;
@@ -56,15 +56,21 @@ impl SmallDisk {
     }
 
     /// The file system as this process sees it.
-    fn seen_from_outside(&self) -> PathBuf {
+    pub(crate) fn seen_from_outside(&self) -> PathBuf {
         let root = format!("/proc/{}/root", self.holder.id());
         Path::new(&root).join(self.path.strip_prefix("/").unwrap())
     }
 
     /// Fills it with a file that is not the node's, until only `free_mib` are free. Replaces an earlier such file.
-    fn fill(&self, free_mib: u64) -> PathBuf {
+    pub(crate) fn fill(&self, free_mib: u64) -> PathBuf {
+        std::fs::File::create(self.seen_from_outside().join("foreign")).unwrap();
+        self.fill_further(free_mib)
+    }
+
+    /// Extends the file of [`Self::fill`], so that the space is never free in between.
+    pub(crate) fn fill_further(&self, free_mib: u64) -> PathBuf {
         let path = self.seen_from_outside().join("foreign");
-        let mut file = std::fs::File::create(&path).unwrap();
+        let mut file = std::fs::File::options().append(true).open(&path).unwrap();
         let block = vec![1; 1 << 20];
         loop {
             let disk = rustix::fs::statvfs(&path).unwrap();
@@ -85,7 +91,7 @@ impl Drop for SmallDisk {
 }
 
 /// An item with a text of `size` bytes.
-fn item(number: usize, size: usize) -> Value {
+pub(crate) fn item(number: usize, size: usize) -> Value {
     // Text that no compression makes much smaller.
     let mut state = number as u64 + 1;
     let text: String = (0..size)
@@ -97,7 +103,7 @@ fn item(number: usize, size: usize) -> Value {
     json!({"pk": {"S": number.to_string()}, "text": {"S": text}})
 }
 
-fn put(table: &str, number: usize, size: usize) -> Value {
+pub(crate) fn put(table: &str, number: usize, size: usize) -> Value {
     json!({"TableName": table, "Item": item(number, size)})
 }
 
@@ -220,47 +226,54 @@ async fn a_compaction_that_does_not_fit_ends_early_and_succeeds_after_more_delet
     assert!(engine.get(Keyspace::Items, &[199]).unwrap().is_some());
 }
 
-/// All replicas write the same, so the fullest disk decides, whichever node is asked.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "cargo xtask test --long"]
-async fn one_full_disk_of_three_refuses_data_on_every_node() {
-    let disk = SmallDisk::new(320);
-    let folder = tempfile::tempdir().unwrap();
-    let volume = disk.seen_from_outside().join("volume");
-    std::fs::create_dir(&volume).unwrap();
-    std::os::unix::fs::symlink(volume, folder.path().join("node-2")).unwrap();
-    let nodes = clocks::start(folder.path(), [0; 3]).await;
+/// A deleted table's stream is what fills this disk, so deleting more would free nothing.
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn the_status_names_the_stream_that_fills_a_disk_and_a_trim_frees_it() {
+    let disk = SmallDisk::new(400);
+    let node = disk.dev();
     let client = Client::signed();
-    for node in &nodes {
-        node.is_ready().await;
+    node.wait_ready(&client).await;
+    for table in [TABLE, "small"] {
+        client.create_table(node.api, table).await;
     }
-    client.create_table(nodes[0].api, "table").await;
-    client.put_item(nodes[0].api, "table", &item(0, 1_000)).await;
-    // If node-2 led a partition, it would refuse by a look at its own disk. The other leaders have to ask for it.
-    client.admin(nodes[2].admin, "POST", "/v1/nodes/node-2/drain-leaders").await.unwrap();
-    clocks::leads_nothing(&client, &nodes[0], "node-2").await;
-
-    let foreign = disk.fill(20);
-    for node in &nodes {
-        let tried = AtomicUsize::new(1_000);
-        eventually("refusing", || async {
-            let item = put("table", tried.fetch_add(1, Ordering::Relaxed), 1_000);
-            let (status, answer) = client.try_call(node.api, "PutItem", &item).await.unwrap();
-            let names_it = answer.to_string().contains("the disk of storage node node-2 is low on");
-            status == StatusCode::SERVICE_UNAVAILABLE && names_it
-        })
-        .await;
-        assert!(client.get_item(node.api, "table", &pk(0)).await.is_object());
+    let view = json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
+    set_stream(&client, node.api, view).await;
+    let arn = latest_stream(&client, node.api).await;
+    client.put_item(node.api, TABLE, &item(0, 10)).await;
+    assert_eq!(read_stream(&client, node.api, &arn).await.0.len(), 1);
+    let is_accepted = async |put: Value| {
+        client.try_call(node.api, "PutItem", &put).await.unwrap().0 == StatusCode::OK
+    };
+    for number in 1.. {
+        let item = json!({"pk": {"S": "0"}, "text": item(number, 300_000 + number)["text"]});
+        if !is_accepted(json!({"TableName": TABLE, "Item": item})).await {
+            break;
+        }
     }
-    std::fs::remove_file(foreign).unwrap();
-    eventually("taking data again", || async {
-        let written = client.try_call(nodes[0].api, "PutItem", &put("table", 1, 1_000)).await;
-        written.is_some_and(|(status, _)| status == StatusCode::OK)
+    client.call(node.api, "DeleteTable", json!({"TableName": TABLE})).await;
+    let trim = json!({"kind": "trimStream", "table": TABLE, "deleted": true});
+    eventually("naming the stream", || async {
+        disk.fill(FREE_MIB);
+        let status = client.admin(node.api, "GET", "/v1/cluster").await.unwrap();
+        status["findings"][0]["severity"] == "error" && status["findings"][0]["action"] == trim
     })
     .await;
-    for member in nodes {
-        member.node.shutdown().await;
-    }
+
+    let path = format!("/v1/tables/{TABLE}/trim-stream");
+    let preview =
+        async |body| client.try_post_admin(node.api, &format!("{path}/preview"), &body).await;
+    let (_, refusal) = preview(json!({"keepSeconds": 0})).await;
+    assert_eq!(refusal["message"], "Only a deleted table named orders has a stream");
+    let (_, nothing) = preview(json!({"keepSeconds": 3_600, "isDeleted": true})).await;
+    assert_eq!(nothing["readers"], json!([]));
+    let trimmed = client.post_admin(node.api, &path, &nothing["request"]).await;
+    assert_eq!(trimmed, json!({"removedBytes": 0, "isComplete": true}));
+    let (_, all) = preview(json!({"keepSeconds": 0, "isDeleted": true})).await;
+    assert_eq!(all["readers"][0]["address"], "127.0.0.1", "{all}");
+    while client.post_admin(node.api, &path, &all["request"]).await["isComplete"] == false {}
+    assert!(read_stream(&client, node.api, &arn).await.0.is_empty());
+    eventually("taking data again", || is_accepted(put("small", 1, 100_000))).await;
 }
 
 #[tokio::test]
@@ -288,4 +301,26 @@ async fn a_node_waits_for_a_disk_that_others_have_filled() {
         written.is_some_and(|(status, _)| status == StatusCode::OK)
     })
     .await;
+}
+
+/// This is why a node does not convert a store of fjall when it starts (ADR 0062).
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn a_store_of_fjall_opens_on_a_disk_that_is_too_full_to_convert_it() {
+    let disk = SmallDisk::new(200);
+    let directory = disk.seen_from_outside().join("engine");
+    let open = |journal| DiskEngine::open(&directory, &EngineOptions::default(), journal);
+    let has_rows = |engine: DiskEngine| engine.get(Keyspace::Items, &[99]).unwrap().is_some();
+    let (engine, mut batch) = (open(Journal::Own).unwrap(), WriteBatch::new());
+    for number in 0..100 {
+        batch.put(Keyspace::Items, vec![number], item(number.into(), 100_000).to_string());
+    }
+    engine.write(batch).unwrap();
+    engine.persist().unwrap();
+    drop(engine);
+    let foreign = disk.fill(4);
+    assert!(has_rows(open(Journal::Own).unwrap()));
+    assert!(open(Journal::Log).is_err());
+    std::fs::remove_file(foreign).unwrap();
+    assert!(has_rows(open(Journal::Log).unwrap()));
 }

@@ -20,7 +20,10 @@ use prometheus_client::registry::{Registry, Unit};
 use stator_admin_api::DiskStatus;
 use stator_engine::Engine;
 use stator_kit::task::TaskOwner;
+use tokio::sync::Notify;
 use tokio::time::sleep;
+
+use crate::identity::volume::LOG;
 
 /// How often the node looks at its disk. Even at a gigabyte a second, the reserve lasts longer than that.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -51,8 +54,8 @@ fn reserve_bytes(size_bytes: u64, compaction_bytes: u64) -> u64 {
 
 /// The pause until the next look. It ends before the free space can fall to the reserve, unless that is near.
 fn pause_after(status: &DiskStatus) -> Duration {
-    let spare_bytes = status.free_bytes.saturating_sub(status.reserved_bytes);
-    Duration::from_millis(spare_bytes / FILLED_BYTES_PER_MILLI).clamp(LOOK_EVERY, LOOK_EVERY_MAX)
+    Duration::from_millis(status.usable_bytes() / FILLED_BYTES_PER_MILLI)
+        .clamp(LOOK_EVERY, LOOK_EVERY_MAX)
 }
 
 /// Whether a disk is short of room. It stays short until an eighth more than the reserve is free, so that the node does not
@@ -75,6 +78,7 @@ pub struct Disk {
     /// `None` for a node in memory, which is never short.
     directory: Option<Arc<Path>>,
     status: Arc<Mutex<DiskStatus>>,
+    looked: Arc<Notify>,
     metrics: DiskMetrics,
 }
 
@@ -105,7 +109,7 @@ impl DiskMetrics {
         );
         registry.register(
             "disk_short",
-            "1 while the node's disk has less than its reserve, and writes that add data are refused",
+            "1 while the node's disk has less than its reserve, and the node stores no more data",
             metrics.short.clone(),
         );
         metrics
@@ -116,13 +120,35 @@ impl Disk {
     /// The disk that holds `directory`; without one, a disk that is never short.
     #[must_use]
     pub fn new(directory: Option<PathBuf>, metrics: DiskMetrics) -> Self {
-        Self { directory: directory.map(Into::into), status: Arc::default(), metrics }
+        Self {
+            directory: directory.map(Into::into),
+            status: Arc::default(),
+            looked: Arc::default(),
+            metrics,
+        }
     }
 
     /// The status at the last look.
     #[must_use]
     pub fn status(&self) -> DiskStatus {
         self.status.lock().clone()
+    }
+
+    /// Waits until [`Self::status`] has been updated. Only one task may wait.
+    pub fn updated(&self) -> impl Future<Output = ()> {
+        self.looked.notified()
+    }
+
+    /// Returns the bytes of the Raft log and of received snapshots; `None` for a node in memory.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    pub fn log_bytes(&self) -> io::Result<Option<u64>> {
+        let Some(directory) = &self.directory else { return Ok(None) };
+        // A file that was removed meanwhile takes no space.
+        let files =
+            fs::read_dir(directory.join(LOG))?.filter_map(|file| file.ok()?.metadata().ok());
+        Ok(Some(files.map(|file| file.len()).sum()))
     }
 
     /// The size of the disk; `None` for a node in memory.
@@ -207,6 +233,7 @@ impl Disk {
         self.metrics.reserved.set(gauge(reserved_bytes));
         self.metrics.short.set(i64::from(is_short));
         *self.status.lock() = status;
+        self.looked.notify_one();
         if is_short != was_short {
             engine.set_short_of_room(is_short);
             let (free, reserved) = (mebibytes(free_bytes), mebibytes(reserved_bytes));
@@ -214,14 +241,10 @@ impl Disk {
                 tracing::warn!(
                     free,
                     reserved,
-                    "the disk is low on space: writes that add data are refused"
+                    "the disk is low on space: this node stores no more data"
                 );
             } else {
-                tracing::info!(
-                    free,
-                    reserved,
-                    "the disk has free space again: all writes are accepted"
-                );
+                tracing::info!(free, reserved, "the disk has free space again");
             }
         }
         if free_bytes < START_BYTES {

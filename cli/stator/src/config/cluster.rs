@@ -12,6 +12,9 @@ pub struct StatusOptions {
     /// Also list every replica group.
     #[arg(long)]
     pub groups: bool,
+    /// Also list what takes the disk space of each node, and when its disk will be full.
+    #[arg(long)]
+    pub space: bool,
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,

@@ -1,6 +1,7 @@
 //! The flags of the commands that repair, check and upgrade a cluster.
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use jiff::{Span, SpanRelativeTo};
 
 /// The commands that repair, check and upgrade a cluster. `storage-node` has most of them under the same names.
 #[derive(Debug, Subcommand)]
@@ -43,9 +44,37 @@ pub enum MaintenanceCommand {
         #[arg(long, short)]
         yes: bool,
     },
+    /// Remove old records from the stream of a table, to free disk space. Names the readers that lose records first.
+    TrimStream(TrimStreamOptions),
     /// Check the backup store, or recover from its loss.
     #[command(subcommand)]
     BackupStore(BackupStoreCommand),
+}
+
+/// The flags of `stator trim-stream`.
+#[derive(Debug, Args)]
+pub struct TrimStreamOptions {
+    /// The table.
+    pub table: String,
+    /// The age of the oldest record that stays, such as 30m or 2h. With 0s, no record stays.
+    #[arg(long, value_name = "AGE", value_parser = seconds)]
+    pub keep: u64,
+    /// Trim the streams of the deleted tables of this name, and not that of the existing one.
+    #[arg(long)]
+    pub deleted: bool,
+    /// Only name the readers that would lose records.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let span =
+        text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let seconds = span.ok().and_then(|span| u64::try_from(span.as_secs()).ok());
+    seconds.ok_or("write a number with a unit, such as 90s, 30m or 2h")
 }
 
 /// The subcommands of `backup-store`.

@@ -1,6 +1,6 @@
 //! The flags of `plan`, and amounts as people type them.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::Output;
 
@@ -42,6 +42,9 @@ pub struct PlanOptions {
     /// The size of an entry in an index. Default: the item size.
     #[arg(long, value_name = "SIZE", value_parser = size, requires = "indexes")]
     pub index_entry_size: Option<f64>,
+    /// What the table's stream records. The disks then hold 24 hours of the writes.
+    #[arg(long, value_enum)]
+    pub stream: Option<StreamView>,
     /// CPUs per node.
     #[arg(
         long,
@@ -56,6 +59,19 @@ pub struct PlanOptions {
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,
+}
+
+/// What a stream record has beside the item's key.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum StreamView {
+    /// Nothing.
+    KeysOnly,
+    /// The item after the write.
+    NewImage,
+    /// The item before the write.
+    OldImage,
+    /// Both.
+    NewAndOldImages,
 }
 
 /// Bytes.

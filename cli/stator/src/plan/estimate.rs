@@ -5,7 +5,8 @@ use serde::Serialize;
 use stator_model::capacity::{read_units, write_units};
 use stator_model::limits::{ITEM_SIZE_BYTES_MAX, PROVISIONED_UNITS_MAX};
 
-use crate::config::PlanOptions;
+use crate::config::{PlanOptions, StreamView};
+use crate::output::size;
 
 /// The rates at 32 connections in docs/internals/benchmarks.md, "Three nodes", rounded down. A test compares them.
 const MEASURED: Measured =
@@ -17,6 +18,9 @@ const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
 /// What a compacted item takes beyond its size (docs/explanation/scale.md), rounded up.
 const ITEM_OVERHEAD_BYTES: f64 = 50.0;
+/// What a stream record takes beside its images: its position, its time and a short key.
+const RECORD_OVERHEAD_BYTES: f64 = 100.0;
+const STREAM_RETENTION_SECONDS: f64 = 86_400.0;
 /// The engine rewrites its files in the background, by compaction.
 const REWRITE_FACTOR: f64 = 2.0;
 /// The log and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
@@ -110,7 +114,8 @@ fn cluster(options: &PlanOptions, busy_processors: f64) -> Cluster {
     let entry_size = options.index_entry_size.unwrap_or(options.item_size);
     let rows = COPIES * options.items * (1.0 + indexes);
     let data = COPIES * options.items * (options.item_size + indexes * entry_size);
-    let disk = REWRITE_FACTOR * (data + rows * ITEM_OVERHEAD_BYTES);
+    let disk =
+        REWRITE_FACTOR * (data + rows * ITEM_OVERHEAD_BYTES + COPIES * stream_bytes(options));
     let for_load = whole(busy_processors / BUSY_SHARE / f64::from(options.node_processors)) + 1;
     let for_data = whole(disk / (options.node_disk - FIXED_DISK_BYTES));
     let nodes = for_load.max(for_data).next_multiple_of(3);
@@ -129,6 +134,17 @@ fn cluster(options: &PlanOptions, busy_processors: f64) -> Cluster {
         node_memory_bytes: rounded(memory, 256.0 * MIB),
         node_disk_bytes: disk,
     }
+}
+
+/// Returns the bytes of one replica of the stream, if the peak rate of writes lasts all day.
+fn stream_bytes(options: &PlanOptions) -> f64 {
+    let images = match options.stream {
+        None => return 0.0,
+        Some(StreamView::KeysOnly) => 0.0,
+        Some(StreamView::NewImage | StreamView::OldImage) => 1.0,
+        Some(StreamView::NewAndOldImages) => 2.0,
+    };
+    options.writes * STREAM_RETENTION_SECONDS * (images * options.item_size + RECORD_OVERHEAD_BYTES)
 }
 
 fn warnings(units: &Units, cluster: &Cluster, options: &PlanOptions) -> Vec<String> {
@@ -166,8 +182,20 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
         ),
         "The keys spread the load evenly. Each write changes one entry of each index, and no key of it.".to_owned(),
         format!(
-            "An item has {COPIES} replicas. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk. Streams and backups come on top." ),
-format!("A node gets {} MiB of memory, and 1/{} of its disk space for its cache.", FIXED_MEMORY_BYTES / MIB, MEMORY_PER_DISK.recip()),
+            "An item has {COPIES} replicas. Each takes {REWRITE_FACTOR} × (its size + {ITEM_OVERHEAD_BYTES} bytes) of disk. Backups come on top."
+        ),
+        match options.stream {
+            Some(_) => format!(
+                "The stream keeps 24 hours of writes at the peak rate: {} for each replica.",
+                size(whole(stream_bytes(options)))
+            ),
+            None => "The table has no stream. One can take more disk than the items; add --stream.".to_owned(),
+        },
+        format!(
+            "A node gets {} MiB of memory, and 1/{} of its disk space for its cache.",
+            FIXED_MEMORY_BYTES / MIB,
+            MEMORY_PER_DISK.recip()
+        ),
     ]
 }
 
@@ -223,6 +251,16 @@ mod tests {
         assert_eq!(nodes("--item-size 1KB --reads 24k").0, 3);
         assert_eq!(nodes("--item-size 1KB --reads 24k --consistent").0, 6);
         assert_eq!(nodes("--item-size 1KB --items 1G"), (6, "the size of the data"));
+    }
+
+    #[test]
+    fn a_stream_takes_the_disk_space_of_a_day_of_writes() {
+        let disk_gib = |stream: &str| {
+            let flags = format!("--item-size 1KB --writes 60 {stream}");
+            plan(flags.trim()).unwrap().cluster.node_disk_bytes >> 30
+        };
+        let streams = ["", "--stream keys-only", "--stream new-and-old-images"];
+        assert_eq!(streams.map(disk_gib), [3, 4, 24]);
     }
 
     #[test]

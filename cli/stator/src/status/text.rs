@@ -1,22 +1,27 @@
 //! The status for people.
 
+use stator_admin_api::text::span;
 use stator_admin_api::{
     BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding, GroupStatus,
-    MoveStatus, NodeState, NodeStatus, Severity, VoterStatus,
+    MoveStatus, NodeState, NodeStatus, Severity, SpaceUse, VoterStatus,
 };
 
-use super::{Cache, Objects, Seen, groups_led_by, is_healthy};
+use super::{Cache, Details, Objects, Seen, groups_led_by, is_healthy};
 use crate::kube::Object;
 use crate::output::{grid, harmless, size};
 
-pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String {
+pub(super) fn of(seen: &Seen, findings: &[Finding], details: Details) -> String {
     let mut parts = vec![summary(seen)];
     if let Some(cluster) = &seen.cluster {
         let heading = ["NODE", "RACK", "STATE", "VERSION", "LEADS", "REPLICAS", "DISK FREE"];
         parts.push(grid(&heading, cluster.nodes.iter().map(|node| node_row(node, cluster))));
-        if with_groups {
+        if details.groups {
             let heading = ["GROUP", "LEADER", "VOTERS"];
             parts.push(grid(&heading, cluster.groups.iter().map(group_row)));
+        }
+        if details.space {
+            let heading = ["NODE", "FULL IN", "SIZE", "DATA"];
+            parts.push(grid(&heading, cluster.nodes.iter().flat_map(space_rows)));
         }
         if !cluster.moves.is_empty() {
             let heading = ["MOVING", "TO", "COPIED", "TIME LEFT"];
@@ -42,6 +47,20 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], with_groups: bool) -> String
         parts.push("Nothing is wrong.\n".to_owned());
     }
     parts.join("\n")
+}
+
+/// Returns a row for each use of a node's disk. Only the first one names the node.
+fn space_rows(node: &NodeStatus) -> Vec<[String; 4]> {
+    let Some(space) = &node.space else {
+        return vec![[&node.name, "-", "-", "not measured"].map(str::to_owned)];
+    };
+    let mut first =
+        [node.name.clone(), or_dash(&space.full_in_seconds.map(span).unwrap_or_default())];
+    let row = |used: &SpaceUse| {
+        let [name, full_in] = std::mem::take(&mut first);
+        [name, full_in, size(used.size_bytes), used.to_string()]
+    };
+    space.uses.iter().map(row).collect()
 }
 
 fn move_row(status: &MoveStatus) -> [String; 4] {

@@ -45,6 +45,13 @@ pub enum Action {
     RepairNetwork,
     /// Run `backup-store check`.
     CheckBackups,
+    /// Run `trim-stream`. Readers lose the records that they have not read.
+    TrimStream {
+        /// The name of the table.
+        table: String,
+        /// Whether it needs `--deleted`.
+        deleted: bool,
+    },
     /// Follow the text. An action of a later release is read as this one.
     #[default]
     #[serde(other)]

@@ -66,6 +66,7 @@ pub(super) fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Fin
     let is_explained = |node: &&NodeStatus| {
         is_away(node)
             || node.cause == Some(NodeCause::Starting)
+            || !node.paused_groups.is_empty()
             || node.scrub.as_ref().is_some_and(|scrub| scrub.damage.is_some())
     };
     let explained: BTreeSet<String> =

@@ -46,6 +46,7 @@ pub(super) enum Permission {
     Restore,
     ManageBackupStore,
     ManageKeys,
+    TrimStream,
     /// For requests that no handler takes.
     Other,
 }
@@ -66,6 +67,7 @@ impl Permission {
             Self::Restore => "stator-admin:Restore",
             Self::ManageBackupStore => "stator-admin:ManageBackupStore",
             Self::ManageKeys => "stator-admin:ManageKeys",
+            Self::TrimStream => "stator-admin:TrimStream",
             Self::Other => "stator-admin:Other",
         }
     }

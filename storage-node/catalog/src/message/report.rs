@@ -27,6 +27,9 @@ pub struct NodeReport {
     pub holds: BTreeSet<GroupId>,
     /// The groups whose committed entries it does not apply. Older versions do not report them.
     pub stalled: BTreeSet<GroupId>,
+    /// A paused replica that it wants to give up, to free the space for a current one. Older versions do not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gives_up: Option<GroupId>,
     /// The bytes of its engine. Since format level 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine_bytes: Option<u64>,

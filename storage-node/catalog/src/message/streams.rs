@@ -45,6 +45,11 @@ pub enum StreamAsk {
         /// Maximum number of records.
         limit: u32,
     },
+    /// Removes old records of all streams in the partitions. Release 0.4 refuses it.
+    Trim {
+        /// The time of the oldest record that stays.
+        before_millis: u64,
+    },
 }
 
 /// A place in a shard, as `ShardIteratorType` names it.
@@ -69,6 +74,28 @@ pub enum StreamAnswer {
     Place(ChangePosition),
     /// The records that were read.
     Page(StreamPage),
+    /// Records were removed.
+    Trimmed {
+        /// The bytes of those records.
+        removed_bytes: u64,
+        /// Whether no older record is left.
+        is_complete: bool,
+    },
+}
+
+/// How far one caller of GetRecords has read one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReaderProgress {
+    /// The ARN of the caller.
+    pub caller: String,
+    /// Its IP address.
+    pub address: Option<String>,
+    /// The partition that it has read.
+    pub partition_id: PartitionId,
+    /// The time of its last call.
+    pub called_millis: u64,
+    /// The time up to which it has got the records.
+    pub read_until_millis: u64,
 }
 
 /// A shard of a stream.

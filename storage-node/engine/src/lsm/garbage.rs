@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use bytes::Bytes;
 use lsm_tree::Table;
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::{Block, BlockHandle, IndexBlock, KeyedBlockHandle};
@@ -13,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::memtable::NEWEST;
 use super::view::View;
 use crate::tree::verify::error;
-use crate::{EngineError, Keyspace};
+use crate::{EngineError, Keyspace, Sample};
 
 /// With this many, the standard error is below 5 % of the tree.
 const SAMPLES: u64 = 128;
@@ -33,40 +34,52 @@ pub(super) struct Wasteful {
 }
 
 pub(super) fn estimate(view: &View, keyspace: Keyspace) -> Result<Garbage, EngineError> {
+    let mut garbage = Garbage::default();
+    for (table, samples) in sample(view, keyspace)? {
+        let replaced = Vec::from_iter(samples.iter().filter(|sample| sample.is_garbage));
+        if !replaced.is_empty() {
+            let (all, live) = (samples.len() as u64, (samples.len() - replaced.len()) as u64);
+            garbage.size_bytes += replaced.iter().map(|sample| sample.size_bytes).sum::<u64>();
+            let live_bytes = table.metadata.file_size * live / all;
+            garbage.tables.push(Wasteful { id: table.id(), live_bytes });
+        }
+    }
+    Ok(garbage)
+}
+
+/// Returns each table of a tree with the samples that fell into it.
+pub(super) fn sample(
+    view: &View,
+    keyspace: Keyspace,
+) -> Result<Vec<(&Table, Vec<Sample>)>, EngineError> {
     let tables = view.tables.of(keyspace);
     let stride = tables.size_bytes().div_ceil(SAMPLES).max(1);
     let offset = |sample: u64| {
         sample * stride + xxh3_64_with_seed(&sample.to_le_bytes(), tables.version) % stride
     };
     let mut offsets = (0..SAMPLES).map(offset).peekable();
-    let mut garbage = Garbage::default();
-    let mut start = 0;
+    let (mut all, mut start) = (Vec::new(), 0);
     for table in tables.iter() {
-        let table_bytes = table.metadata.file_size;
-        let (mut live, mut replaced) = (0, 0);
-        while let Some(offset) = offsets.next_if(|offset| *offset < start + table_bytes) {
+        let end = start + table.metadata.file_size;
+        let mut samples = Vec::new();
+        while let Some(offset) = offsets.next_if(|offset| *offset < end) {
             let block = block_at(table, offset - start).map_err(error)?;
             // A block ends with the row that has filled it, so larger rows are more often the last.
             let (key, number) = (block.end_key(), block.seqno() + table.global_seqno());
             let mut memtables = view.sealed.iter().chain([&view.active]);
-            if memtables.any(|memtable| memtable.get(keyspace, key, NEWEST).is_some())
-                || tables.has_newer(key, number, |other| other.id() == table.id())?
-            {
-                replaced += 1;
-            } else {
-                live += 1;
-            }
-        }
-        if replaced > 0 {
-            garbage.size_bytes += replaced * stride;
-            garbage.tables.push(Wasteful {
-                id: table.id(),
-                live_bytes: table_bytes * live / (live + replaced),
+            let is_garbage = memtables
+                .any(|memtable| memtable.get(keyspace, key, NEWEST).is_some())
+                || tables.has_newer(key, number, |other| other.id() == table.id())?;
+            samples.push(Sample {
+                key: Bytes::copy_from_slice(key),
+                size_bytes: stride,
+                is_garbage,
             });
         }
-        start += table_bytes;
+        all.push((table, samples));
+        start = end;
     }
-    Ok(garbage)
+    Ok(all)
 }
 
 /// Returns the index entry of the data block that has the byte at `offset`.

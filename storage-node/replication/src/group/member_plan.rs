@@ -30,7 +30,7 @@ pub(crate) enum Step {
     Add(BTreeSet<NodeId>),
     /// Forget these nodes, which have no vote.
     Remove(BTreeSet<NodeId>),
-    /// Make these the voters: one node is in the place of another, or the group has all its voters at last.
+    /// Make these the voters: one node is in the place of another, one has left, or the group has all its voters at last.
     Vote(BTreeSet<NodeId>),
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn is_as_wanted(present: &Members, wanted: &GroupMembers) -> bool {
 
 /// The step that the leader `me` takes next, if any. `is_close` tells whether a node has nearly all entries.
 ///
-/// The number of voters never falls.
+/// The number of voters falls only from three to two, which keeps the size of the majority.
 pub(crate) fn next_step(
     me: NodeId,
     present: &Members,
@@ -70,6 +70,14 @@ pub(crate) fn next_step(
     let gone: BTreeSet<NodeId> = gone.copied().collect();
     if !gone.is_empty() {
         return Some(Step::Remove(gone));
+    }
+    if (voters.len(), wanted.voters.len()) == (3, 2) && wanted.voters.is_subset(&voters) {
+        // The two are the only replicas from then on, so both must have the log.
+        let mut others = wanted.voters.iter().copied().filter(|node| *node != me);
+        return match wanted.voters.contains(&me) {
+            true => others.all(is_close).then(|| Step::Vote(wanted.voters.clone())),
+            false => others.find(|node| is_close(*node)).map(Step::HandOver),
+        };
     }
     let mut comers = wanted.voters.difference(&voters).copied().filter(|node| is_close(*node));
     let lacking = wanted.voters.len().saturating_sub(voters.len());
@@ -151,9 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn a_group_never_gets_fewer_voters_and_changes_one_at_a_time() {
+    fn a_third_voter_leaves_only_when_the_other_two_have_the_log() {
         let all = present(&[&[1, 2, 3]], &[1, 2, 3]);
-        assert_eq!(step(&all, &wanted(&[1, 2], &[]), &[2, 3]), None);
+        assert_eq!(step(&all, &wanted(&[1, 2], &[]), &[3]), None);
+        assert_eq!(step(&all, &wanted(&[1, 2], &[]), &[2]), Some(Step::Vote(set(&[1, 2]))));
+        assert_eq!(step(&all, &wanted(&[2, 3], &[]), &[3]), Some(Step::HandOver(NodeId(3))));
+    }
+
+    #[test]
+    fn a_group_never_falls_to_one_voter_and_changes_one_at_a_time() {
+        let all = present(&[&[1, 2, 3]], &[1, 2, 3]);
+        assert_eq!(step(&all, &wanted(&[1], &[]), &[2, 3]), None);
+        assert_eq!(step(&present(&[&[1, 2]], &[1, 2]), &wanted(&[1], &[]), &[2]), None);
         let two = present(&[&[1, 2, 3]], &[1, 2, 3, 4, 5]);
         let next = step(&two, &wanted(&[1, 4, 5], &[]), &[4, 5]);
         assert_eq!(next, Some(Step::Vote(set(&[1, 3, 4]))));

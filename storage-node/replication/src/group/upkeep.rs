@@ -77,6 +77,23 @@ impl GroupHandle {
         inner.log.may_stand() && inner.gate.allows_candidate(inner.group, last_in(&inner.log))
     }
 
+    /// Makes this replica refuse new entries, so that it takes no more disk space. It still answers heartbeats, and votes.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.inner.progress.set_paused(is_paused);
+    }
+
+    /// Returns what [`Self::set_paused`] has last said.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.inner.progress.is_paused()
+    }
+
+    /// Whether a snapshot is replacing the replica's data.
+    #[must_use]
+    pub fn is_installing(&self) -> bool {
+        self.inner.progress.is_installing()
+    }
+
     /// `None` while the replica is empty.
     #[must_use]
     pub fn log_end(&self) -> Option<LogEnd> {

@@ -2,6 +2,8 @@
 //!
 //! The leader repeats a message whose answer is lost. So a repeated block is taken once, and a repeated request to install
 //! installs once.
+//!
+//! A transfer begins only in its [`Turn`], and takes no block while the disk is short of space. The leader retries until then.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +14,9 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
+use stator_engine::Engine;
 use stator_kit::task::TaskOwner;
+use tokio::time::timeout;
 
 use crate::Execution;
 use crate::directory::LogDirectory;
@@ -20,11 +24,16 @@ use crate::ids::GroupId;
 use crate::peers::screen::{Rejected, Screen};
 use crate::raft::{RaftSnapshot, RaftVote, from_vote, to_vote};
 use crate::resources::Resources;
+use crate::snapshot::turns::{Turn, Turns, lacks_space, wait_for_space};
 use crate::snapshot::{Receiving, SnapshotData};
 use crate::state_machine::{Raft, StateMachine};
 
 /// How long a transfer may stand still. The sender gives it up after half of that time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(120);
+
+/// How long a block waits for disk space. The sender's timeout is shorter, so it repeats the block instead of starting over.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(30);
+const LOW_ON_SPACE: &str = "the disk is low on space";
 
 /// The snapshots that one group receives. Clones are the same inbox.
 #[derive(Clone)]
@@ -33,6 +42,8 @@ pub(crate) struct Inbox {
     raft: Raft,
     screen: Screen,
     directory: Arc<dyn LogDirectory>,
+    engine: Arc<dyn Engine>,
+    turns: Arc<Turns>,
     execution: Execution,
     owner: TaskOwner,
     state: Arc<Mutex<State>>,
@@ -41,7 +52,7 @@ pub(crate) struct Inbox {
 #[derive(Default)]
 struct State {
     /// One at a time, because there is one leader. A new transfer replaces it.
-    receiving: Option<Receiving>,
+    receiving: Option<(Receiving, Turn)>,
     /// The last install that a leader asked for.
     installing: Option<Install>,
     /// Whether the replica ends, and takes nothing any more.
@@ -56,9 +67,17 @@ struct Install {
 
 impl Inbox {
     pub(crate) fn new(group: GroupId, raft: Raft, screen: Screen, resources: &Resources) -> Self {
-        let directory = resources.directory.clone();
-        let (execution, owner) = (resources.execution, resources.owner.clone());
-        Self { group, raft, screen, directory, execution, owner, state: Arc::default() }
+        Self {
+            group,
+            raft,
+            screen,
+            directory: resources.directory.clone(),
+            engine: resources.engine.clone(),
+            turns: resources.snapshot_turns.clone(),
+            execution: resources.execution,
+            owner: resources.owner.clone(),
+            state: Arc::default(),
+        }
     }
 
     /// Runs work on the disk off the threads that carry heartbeats.
@@ -75,13 +94,18 @@ impl Inbox {
     /// Takes the block that begins `offset` bytes into a transfer.
     ///
     /// # Errors
-    /// A block that is damaged or does not continue the transfer, or any error of the file system.
+    /// A block that is damaged or does not continue the transfer, a transfer that has to wait, or any error of the file system.
     pub(crate) async fn take_block(
         &self,
         snapshot_id: u64,
         offset: u64,
         block: Bytes,
     ) -> io::Result<()> {
+        if offset > 0 && lacks_space(&*self.engine, self.group) {
+            self.state.lock().receiving.iter().for_each(|(_, turn)| turn.note_block());
+            let space = timeout(SPACE_WAIT_MAX, wait_for_space(&*self.engine, self.group));
+            space.await.map_err(|_| io::Error::other(LOW_ON_SPACE))?;
+        }
         let take = move |inbox: &Self| inbox.write_block(snapshot_id, offset, &block);
         self.run_blocking("write snapshot", take).await
     }
@@ -99,18 +123,26 @@ impl Inbox {
         }
         let receiving = &mut state.receiving;
         if offset == 0 {
-            if let Some(abandoned) = receiving.take() {
+            if let Some((abandoned, _turn)) = receiving.take() {
                 self.directory.remove(&abandoned.name)?;
             }
-            *receiving = Some(Receiving::start(&*self.directory, self.group, snapshot_id)?);
+            if lacks_space(&*self.engine, self.group) {
+                return Err(io::Error::other(LOW_ON_SPACE));
+            }
+            let turn = self.turns.take(self.group);
+            let turn = turn.ok_or_else(|| io::Error::other("another snapshot has the turn"))?;
+            *receiving = Some((Receiving::start(&*self.directory, self.group, snapshot_id)?, turn));
             let abandoned = self.clone().remove_abandoned(snapshot_id);
             self.owner.spawn("abandoned snapshot", abandoned);
         }
         match receiving.as_mut() {
-            Some(current) if current.snapshot_id == snapshot_id && current.offset == offset => {
+            Some((current, turn))
+                if current.snapshot_id == snapshot_id && current.offset == offset =>
+            {
+                turn.note_block();
                 let taken = current.block(self.group, block);
                 if taken.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::InvalidData)
-                    && let Some(broken_off) = receiving.take()
+                    && let Some((broken_off, _turn)) = receiving.take()
                 {
                     // A failed sync may have lost earlier blocks, and a full disk needs the space.
                     self.directory.remove(&broken_off.name)?;
@@ -118,7 +150,7 @@ impl Inbox {
                 taken
             }
             // The leader repeats the block because the answer was lost.
-            Some(current)
+            Some((current, _))
                 if current.snapshot_id == snapshot_id
                     && current.offset == offset + block.len() as u64 =>
             {
@@ -140,7 +172,8 @@ impl Inbox {
                 () = tokio::time::sleep(ABANDONED_AFTER) => {}
             }
             let receiving = &mut self.state.lock().receiving;
-            let Some(current) = receiving.take_if(|current| current.snapshot_id == snapshot_id)
+            let Some((current, turn)) =
+                receiving.take_if(|(current, _)| current.snapshot_id == snapshot_id)
             else {
                 return;
             };
@@ -151,7 +184,7 @@ impl Inbox {
                 return;
             }
             seen = current.offset;
-            *receiving = Some(current);
+            *receiving = Some((current, turn));
         }
     }
 
@@ -176,9 +209,10 @@ impl Inbox {
                     let is_it = |received: &Receiving| {
                         received.snapshot_id == snapshot_id && received.offset == length
                     };
-                    let received = state.receiving.take_if(|received| is_it(received));
-                    let received = received.ok_or("the end of an unknown snapshot")?;
-                    let install = self.clone().run(vote, received);
+                    let received = state.receiving.take_if(|(received, _)| is_it(received));
+                    let (received, turn) = received.ok_or("the end of an unknown snapshot")?;
+                    turn.begin_install();
+                    let install = self.clone().run(vote, received, turn);
                     let installed = self.owner.spawn_with_result("install snapshot", install);
                     let stopped = || Err("the node is stopping".to_owned());
                     let outcome = installed.map(move |result| result.unwrap_or_else(|_| stopped()));
@@ -192,7 +226,12 @@ impl Inbox {
         outcome.await
     }
 
-    async fn run(self, vote: RaftVote, received: Receiving) -> Result<RaftVote, String> {
+    async fn run(
+        self,
+        vote: RaftVote,
+        received: Receiving,
+        turn: Turn,
+    ) -> Result<RaftVote, String> {
         let finish = move |inbox: &Self| {
             let state = received.finish(&*inbox.directory)?;
             Ok((state, received.name))
@@ -214,6 +253,7 @@ impl Inbox {
             snapshot: SnapshotData::Received {
                 file: name.clone(),
                 is_accepted: is_accepted.clone(),
+                turn,
             },
         };
         let response = self.raft.install_full_snapshot(vote, snapshot).await;

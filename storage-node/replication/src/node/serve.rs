@@ -123,6 +123,9 @@ impl GroupServer {
         entries: Vec<WireEntry>,
         committed: Option<LogPosition>,
     ) -> Result<Answer, String> {
+        if !entries.is_empty() && self.progress.is_paused() {
+            return Err("the replica is paused, because its disk is low on space".to_owned());
+        }
         let entries = raft_entries(entries).ok_or("damaged entries")?;
         if previous.is_none() && entries.first().is_some_and(|first| first.log_id.index != 0) {
             return Err("entries without a predecessor".to_owned());

@@ -4,7 +4,8 @@
 //! 1. The received file is whole and synced before this begins.
 //! 2. The node writes and persists a mark with the file's name and all ranges to delete. From here on it cannot lose the
 //!    snapshot: its log may go on behind it, and it counts as a member that has it.
-//! 3. It deletes the ranges and writes the snapshot's pairs. The engine ingests most items as table files.
+//! 3. It deletes the ranges and writes the snapshot's pairs. The engine ingests most items as table files. While the disk is short
+//!    of space, the writing waits for compactions to free the deleted rows.
 //! 4. It removes the mark and persists the engine, then removes the file.
 
 use std::io;
@@ -12,8 +13,9 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_engine::{Engine, Keyspace, WriteBatch};
+use stator_engine::{Engine, KeyBounds, Keyspace, WriteBatch};
 
+use super::turns::{lacks_space, wait_for_space};
 use super::{BLOCK_SIZE_BYTES, Block, SnapshotReader, is_snapshot_file, ranges_of, slice};
 use crate::directory::LogDirectory;
 use crate::ids::GroupId;
@@ -24,6 +26,9 @@ use crate::{GroupData, OwnedRange};
 const INGESTED_BYTES: usize = 8 << 20;
 /// The memory that a row takes meanwhile, beside its key and value.
 const ROW_BYTES: usize = size_of::<(Bytes, Bytes)>();
+
+/// After this many batches of deleted items, the engine drops the files that hold nothing but rows of the range.
+const BATCHES_ONE_BY_ONE: usize = 100;
 
 /// Installs snapshots of one group.
 #[derive(Clone)]
@@ -85,13 +90,33 @@ impl Installer {
 
     async fn delete(&self, ranges: &[OwnedRange]) -> io::Result<()> {
         for (keyspace, lower, upper) in ranges {
-            let mut rows = self.engine.hold(*keyspace, slice(lower), slice(upper)).peekable();
-            while rows.peek().is_some() {
-                let batch = WriteBatch::deleting(*keyspace, &mut rows).map_err(io::Error::other)?;
-                self.write_batch(batch).await?;
+            let range = (slice(lower), slice(upper));
+            let batches =
+                if *keyspace == Keyspace::Items { BATCHES_ONE_BY_ONE } else { usize::MAX };
+            if !self.delete_rows(*keyspace, range, batches).await? {
+                self.engine.drop_files(*keyspace, range.0, range.1).map_err(io::Error::other)?;
+                self.delete_rows(*keyspace, range, usize::MAX).await?;
             }
         }
         Ok(())
+    }
+
+    /// Deletes the first rows of a range, in at most `batches_max` batches. Returns whether the range is empty now.
+    async fn delete_rows(
+        &self,
+        keyspace: Keyspace,
+        (lower, upper): KeyBounds<'_>,
+        batches_max: usize,
+    ) -> io::Result<bool> {
+        let mut rows = self.engine.hold(keyspace, lower, upper).peekable();
+        for _ in 0..batches_max {
+            if rows.peek().is_none() {
+                return Ok(true);
+            }
+            let batch = WriteBatch::deleting(keyspace, &mut rows).map_err(io::Error::other)?;
+            self.write_batch(batch).await?;
+        }
+        Ok(false)
     }
 
     async fn write(&self, mark: &Installing) -> io::Result<()> {
@@ -99,6 +124,10 @@ impl Installer {
         let (mut items, mut size_bytes, mut range) = (Vec::new(), 0, None);
         while let Some(block) = reader.next()? {
             let Block::Pairs(pairs) = block else { continue };
+            if lacks_space(&*self.engine, self.group) {
+                tracing::info!(group = %self.group, "the install of a snapshot waits for disk space");
+                wait_for_space(&*self.engine, self.group).await;
+            }
             let mut batch = WriteBatch::new();
             for (keyspace, key, value) in pairs {
                 // A gathered item keeps its whole block in memory, so all rows count.

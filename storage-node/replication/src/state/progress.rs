@@ -26,6 +26,8 @@ pub(crate) struct Progress {
     /// The greatest time applied or issued.
     clock: AtomicU64,
     installing: AtomicBool,
+    /// See [`crate::GroupHandle::set_paused`].
+    paused: AtomicBool,
     /// Whether this node has applied everything that it may have shown to readers before its start.
     caught_up: AtomicBool,
     /// The requests that took effect lately. The state machine and those who evaluate lock it for moments.
@@ -64,6 +66,7 @@ impl Progress {
             term: watch::channel(0).0,
             clock: AtomicU64::new(0),
             installing: AtomicBool::new(false),
+            paused: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
             remembered: Mutex::default(),
             ring: Arc::default(),
@@ -183,6 +186,14 @@ impl Progress {
     /// Whether a snapshot replaces the group's data at this moment.
     pub(crate) fn is_installing(&self) -> bool {
         self.installing.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.paused.store(is_paused, Ordering::Release);
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_caught_up(&self) {

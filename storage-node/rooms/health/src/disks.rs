@@ -1,40 +1,133 @@
-//! Asking the other nodes whether their disks are short of space ([`stator_core::disks`]).
+//! Asks the other nodes about their disks, and adapts this node's replicas to its own ([`stator_core::disks`]).
 
-use std::collections::BTreeMap;
+mod stranded;
+
 use std::time::Duration;
 
-use futures::future::join_all;
-use stator_replication::NodeId;
+use futures::future::{join, join_all};
+use stator_admin_api::{GroupStatus, NodeState};
+use stator_catalog::message::report::NodeReport;
+use stator_core::disks::{PeerDisk, Survey};
+use stator_replication::{GroupId, NodeId};
+use tokio::time::Instant;
 
+use self::stranded::{Look, Stranded};
 use super::Health;
+use super::leaders::LAG_ENTRIES_MAX;
 
 /// The interval for polling peers. A node sees its own disk without delay.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 impl Health {
-    /// Asks until the node stops.
+    /// Follows the disks until the node stops.
     pub(super) async fn follow_disks(&self) {
         let token = self.cluster.tasks.token();
+        token.run_until_cancelled(join(self.follow_peer_disks(), self.follow_own_disk())).await;
+    }
+
+    /// Returns the paused replica that this node wants to give up, if any.
+    pub fn gives_up(&self) -> Option<GroupId> {
+        *self.gives_up.lock()
+    }
+
+    async fn follow_own_disk(&self) {
+        let disk = &self.cluster.disks.own;
+        loop {
+            disk.updated().await;
+            self.cluster.adapt_to_disk(&disk.status());
+        }
+    }
+
+    async fn follow_peer_disks(&self) {
+        let mut stranded = Stranded::default();
         loop {
             if self.cluster.is_alone() {
-                self.cluster.disks.set_short(BTreeMap::new());
-                tokio::select! {
-                    biased;
-                    () = token.cancelled() => return,
-                    () = self.cluster.has_company() => {}
-                }
+                self.cluster.disks.set_survey(Survey::default());
+                self.cluster.has_company().await;
             }
             let others: Vec<NodeId> = self.cluster.other_nodes().collect();
-            let asked = others.iter().map(|node| async {
-                let disk = self.cluster.report_of(*node).await?.node.disk?;
-                disk.is_short.then_some((*node, disk))
-            });
-            self.cluster.disks.set_short(join_all(asked).await.into_iter().flatten().collect());
-            tokio::select! {
-                biased;
-                () = token.cancelled() => return,
-                () = self.cluster.tick(ASK_EVERY) => {}
+            let asked = others
+                .iter()
+                .map(|node| async { Some((*node, self.cluster.report_of(*node).await?)) });
+            let reports = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+            self.cluster.disks.set_survey(self.survey(&reports));
+            *self.gives_up.lock() = stranded.look(self.look(&reports), Instant::now());
+            self.cluster.tick(ASK_EVERY).await;
+        }
+    }
+
+    fn survey(&self, reports: &[(NodeId, NodeReport)]) -> Survey {
+        let mut survey = Survey::default();
+        for (node, report) in reports {
+            let disk = report.node.disk.clone().unwrap_or_default();
+            let paused = report.node.paused_groups.iter().copied().map(GroupId).collect();
+            survey.peers.insert(*node, PeerDisk { disk, paused });
+            let is_ready = report.node.state == NodeState::Ready;
+            let unable = if is_ready { &report.stalled } else { &report.holds };
+            survey.behind.extend(unable.iter().map(|group| (*group, *node)));
+            for group in &report.led {
+                let nodes = left_behind(group).filter_map(|name| self.cluster.node_named(name));
+                survey.behind.extend(nodes.map(|node| (GroupId(group.group_id), node)));
             }
         }
+        survey
+    }
+
+    fn look(&self, reports: &[(NodeId, NodeReport)]) -> Look {
+        let disk = self.cluster.disks.own.status();
+        let (state, me) = (self.cluster.catalog.current(), self.cluster.node_id());
+        let is_voter =
+            |group: &GroupId| state.groups.get(group).is_some_and(|row| row.voters.contains(&me));
+        let mut paused = self.cluster.adapt_to_disk(&disk);
+        // An install has to end before its replica can.
+        paused.retain(|group| {
+            is_voter(group)
+                && self.cluster.groups.get(*group).is_some_and(|it| !it.replica.is_installing())
+        });
+        let replicas = state.groups.keys().filter(|group| is_voter(group)).count() as u64;
+        let scaled = |(_, report): &(NodeId, NodeReport)| {
+            report.engine_bytes?.saturating_mul(replicas).checked_div(report.node.replicas.into())
+        };
+        // A leader of release 0.4 would never remove the voter.
+        let is_one_release =
+            reports.iter().all(|(_, report)| report.node.version == env!("CARGO_PKG_VERSION"));
+        Look {
+            disk,
+            engine_bytes: self.cluster.engine.size_bytes().unwrap_or(0),
+            current_bytes: reports.iter().filter_map(scaled).max().filter(|_| is_one_release),
+            paused,
+        }
+    }
+}
+
+/// Returns the voters that are far behind the majority of their group. So a majority is never left behind.
+fn left_behind(group: &GroupStatus) -> impl Iterator<Item = &str> {
+    let mut lags = Vec::from_iter(group.voters.iter().map(|voter| voter.lag_entries));
+    lags.sort_unstable();
+    let lag_max = lags.get(lags.len() / 2).map_or(0, |lag| lag.saturating_add(LAG_ENTRIES_MAX));
+    let behind = group.voters.iter().filter(move |voter| voter.lag_entries > lag_max);
+    behind.map(|voter| voter.name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_admin_api::VoterStatus;
+
+    use super::*;
+
+    #[test]
+    fn entries_that_no_majority_has_leave_nobody_behind() {
+        let behind = |lags: [u64; 3]| {
+            let voter = |lag: u64| VoterStatus {
+                name: lag.to_string(),
+                lag_entries: lag,
+                caught_up: false,
+            };
+            let group = GroupStatus { voters: lags.map(voter).into(), ..GroupStatus::default() };
+            Vec::from_iter(left_behind(&group)).join(" ")
+        };
+        assert_eq!(behind([0, 65, 0]), "65");
+        assert_eq!(behind([0, 500, 564]), "");
+        assert_eq!(behind([0, 500, 565]), "565");
     }
 }

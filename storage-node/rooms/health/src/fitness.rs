@@ -107,7 +107,8 @@ impl Health {
     /// Why other nodes should lead in place of this one.
     pub fn trouble(&self) -> Option<UnfitReason> {
         let of_keys = self.cluster.catalog.missing_master_key().map(|_| UnfitReason::MasterKey);
-        of_keys.or_else(|| self.fitness.lock().trouble())
+        let of_space = self.cluster.disks.avoids_leading().then_some(UnfitReason::DiskSpace);
+        of_keys.or(of_space).or_else(|| self.fitness.lock().trouble())
     }
 
     /// Whether the latest report of `node` shows that it is fitter to lead than this unfit node.
@@ -123,9 +124,10 @@ impl Health {
         let is_unfit = is_draining || self.trouble().is_some();
         let judged = self.fitness.lock().vitals();
         let has_key = self.cluster.catalog.missing_master_key().is_none();
+        let has_space = !self.cluster.disks.avoids_leading();
         Vitals {
             is_unfit,
-            is_recovering: judged.is_recovering && has_key && !is_draining,
+            is_recovering: judged.is_recovering && has_key && has_space && !is_draining,
             ..judged
         }
     }

@@ -20,7 +20,7 @@ use super::Health;
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A follower that lags by at most this many entries takes over without a noticeable pause.
-const LAG_ENTRIES_MAX: u64 = 64;
+pub(crate) const LAG_ENTRIES_MAX: u64 = 64;
 /// How long handing over a leadership may take.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A drained node asks for no leadership for this long, because it is about to restart.

@@ -14,6 +14,7 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use stator_core::Cluster;
 use stator_core::room::Room;
+use stator_replication::GroupId;
 use tokio::time::Instant;
 
 use self::fitness::judge::Judge;
@@ -27,6 +28,8 @@ pub struct Health {
     /// Set while this node hands its leaderships away and takes no new ones.
     draining: AtomicBool,
     drained_at: Mutex<Option<Instant>>,
+    /// See [`Health::gives_up`].
+    gives_up: Mutex<Option<GroupId>>,
     metrics: HealthMetrics,
 }
 
@@ -49,6 +52,7 @@ impl Health {
             opened_at: Instant::now(),
             draining: AtomicBool::new(false),
             drained_at: Mutex::default(),
+            gives_up: Mutex::default(),
             metrics,
         })
     }

@@ -40,7 +40,7 @@ impl Membership {
         let mut leavers = state.nodes.values().filter(|node| node.extras.is_leaving);
         let lost = self.cluster.reach.silent_for(self.upkeep.rebuild_after);
         let is_even = next_assignment(&state, &Observed::at_best(&state, lost)).is_none();
-        if is_even && leavers.clone().next().is_none() {
+        if is_even && leavers.clone().next().is_none() && !self.cluster.disks.is_any_short() {
             if let Err(refusal) = self.add_group_if_wanted(&state).await {
                 tracing::debug!(?refusal, "cannot add a group; will retry");
             }
@@ -76,7 +76,7 @@ impl Membership {
                     disk.size_bytes.saturating_sub(disk.free_bytes).min(twice_the_engine);
                 let node = ObservedNode {
                     has_room: !disk.is_short,
-                    spare_bytes: disk.free_bytes.saturating_sub(disk.reserved_bytes),
+                    spare_bytes: disk.usable_bytes(),
                     replica_bytes: used_bytes / u64::from(report.node.replicas.max(1)),
                     holds: report.holds,
                 };
@@ -84,6 +84,7 @@ impl Membership {
             }
             seen.leaders.extend(report.voters.keys().map(|group| (*group, id)));
             seen.voters.extend(report.voters);
+            seen.given_up.extend(report.gives_up.map(|group| (group, id)));
             seen.stalled.extend(report.stalled.iter().map(|group| (*group, id)));
         }
         // Read this after the reports, so that a node that has just answered does not count as

@@ -3,6 +3,7 @@
 mod exposition;
 pub mod metrics;
 mod moves;
+mod space;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use stator_rollback::Rollbacks;
 use stator_scrub::Scrubber;
 
 use self::metrics::Surveyed;
+pub use self::space::Space;
 
 /// A follower that lacks no more entries than this has caught up: they are in flight.
 const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
@@ -54,6 +56,8 @@ pub struct Status {
     pub credentials: OnceLock<CredentialsStore>,
     /// The newest survey, from which the gauges are read.
     pub surveyed: Surveyed,
+    /// The newest estimate of what takes the disk space.
+    pub space: Space,
     /// All metrics of the node.
     pub registry: Arc<Registry>,
 }
@@ -61,6 +65,7 @@ pub struct Status {
 impl Room for Status {
     fn start(self: Arc<Self>) {
         self.cluster.run("survey", &self, async |room| room.survey_for_metrics().await);
+        self.cluster.run("measure disk space", &self, async |room| room.measure_space().await);
     }
 }
 
@@ -93,7 +98,10 @@ impl Status {
     /// Returns this node's entry in the status of the cluster.
     pub fn node_status(&self) -> NodeStatus {
         let obstacle = self.obstacle();
-        let (disk, trouble) = (self.cluster.disks.own.status(), self.health.trouble());
+        let disk = self.cluster.disks.own.status();
+        // Peers refuse writes for a full disk whose replicas are not paused, so both must be of one moment.
+        let paused = if disk.is_short { self.cluster.adapt_to_disk(&disk) } else { Vec::new() };
+        let trouble = self.health.trouble();
         let state = match &obstacle {
             Some(obstacle) if obstacle.extent != Extent::Part => NodeState::Bootstrapping,
             _ => NodeState::Ready,
@@ -109,6 +117,8 @@ impl Status {
             reason: obstacle.map(|obstacle| obstacle.reason),
             unfit_to_lead: trouble.map(|trouble| trouble.text().to_owned()),
             unfit_cause: trouble.map(UnfitReason::cause),
+            space: self.space_status(&disk),
+            paused_groups: paused.into_iter().map(|group| group.0).collect(),
             disk: (disk.size_bytes > 0).then_some(disk),
             format_level: self.cluster.volume_level().number(),
             newest_format_level: self.cluster.levels.newest.number(),
@@ -173,6 +183,7 @@ impl Status {
             voters: led.iter().map(|status| (status.id, ids(status))).collect(),
             led: led.iter().map(|status| self.group_status(status, &stalled)).collect(),
             holds: self.cluster.replication.held_groups(),
+            gives_up: self.health.gives_up(),
             engine_bytes: self.cluster.engine.size_bytes(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
             steady_millis: self.cluster.steady_millis(),

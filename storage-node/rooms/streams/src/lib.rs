@@ -1,13 +1,17 @@
 //! DynamoDB Streams. The catalog knows the streams of its tables, and those of deleted tables as long as records are kept.
 //!
 //! [`read`] gets shards and records from the leaders of the partitions. [`retention`] removes old records and begins new shards.
+//! [`trim`] removes records early, and names the [`readers`] that lose them.
 
 pub mod mark;
 mod read;
+pub mod readers;
 mod retention;
+mod trim;
 pub mod view;
 mod wait;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +28,8 @@ use stator_model::operations::{StreamStatus, stream_label};
 use stator_replication::PartitionId;
 use stator_table::keys::StorageId;
 use stator_types::Hlc;
+
+use self::readers::Readers;
 
 /// A stream of a table, which may have been deleted not long ago.
 #[derive(Debug, Clone)]
@@ -42,6 +48,8 @@ pub struct StreamSource {
     pub row: StreamRow,
     /// The status that DescribeStream reports.
     pub status: StreamStatus,
+    /// Whether the table was deleted.
+    pub is_deleted: bool,
 }
 
 impl StreamSource {
@@ -62,6 +70,12 @@ impl StreamSource {
     fn ended_before(&self, partition_id: PartitionId) -> bool {
         let began = self.predecessor_of(partition_id).map(|former| Hlc(former.ended).millis());
         began.zip(self.row.disabled_millis).is_some_and(|(began, ended)| ended + 60_000 < began)
+    }
+
+    /// Whether the stream gets no more records in this partition.
+    #[must_use]
+    pub fn has_ended_in(&self, partition_id: u64) -> bool {
+        self.is_closed() || self.partitions.iter().all(|row| row.partition_id.0 != partition_id)
     }
 
     /// Whether it gets no more records.
@@ -87,6 +101,7 @@ impl StreamSource {
             former: with_records(&row.extras.layout.former, stream),
             row: stream.clone(),
             status,
+            is_deleted: row.status == TableStatusRow::Deleting,
         }
     }
 
@@ -99,6 +114,7 @@ impl StreamSource {
             former: with_records(&row.former, stream),
             row: stream.clone(),
             status: StreamStatus::Disabled,
+            is_deleted: true,
         }
     }
 }
@@ -111,6 +127,11 @@ fn with_records(former: &[FormerRow], stream: &StreamRow) -> Vec<FormerRow> {
 pub struct Streams {
     cluster: Arc<Cluster>,
     upkeep: Upkeep,
+    /// The callers of GetRecords.
+    pub readers: Readers,
+    /// The time before which records go, for each partition with an unfinished trim. Held during each removal, so that a
+    /// partition's trimmed position only rises.
+    trims: tokio::sync::Mutex<BTreeMap<PartitionId, u64>>,
 }
 
 impl Room for Streams {
@@ -122,7 +143,8 @@ impl Room for Streams {
 impl Streams {
     /// Creates the room. `upkeep` says how long records are kept.
     pub fn new(cluster: &Arc<Cluster>, upkeep: Upkeep) -> Arc<Self> {
-        Arc::new(Self { cluster: Arc::clone(cluster), upkeep })
+        let (readers, trims) = Default::default();
+        Arc::new(Self { cluster: Arc::clone(cluster), upkeep, readers, trims })
     }
 
     /// Returns how long a record stays readable.

@@ -10,6 +10,7 @@ use stator_catalog::message::{
 };
 use stator_catalog::rows::PartitionRow;
 use stator_core::routing::deadline_in;
+use stator_group::state::partitions_of;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::{GroupId, PartitionId};
@@ -150,7 +151,7 @@ impl Streams {
         if message.closed {
             local.replica.read_index(deadline).await?;
         }
-        local.lead()?;
+        let leader = local.lead()?;
         let state = self.cluster.engine.snapshot();
         let horizon_millis = self.stream_horizon_millis();
         let view = |partition_id| ShardsView {
@@ -173,6 +174,13 @@ impl Streams {
             StreamAsk::Records { start_millis, from, since_millis, limit } => view(first)
                 .page(*start_millis, *from, *since_millis, *limit)
                 .map(StreamAnswer::Page),
+            StreamAsk::Trim { before_millis } => {
+                let mut rows = partitions_of(&*state, message.group_id)?;
+                drop(state);
+                rows.retain(|(id, _)| message.partitions.contains(id));
+                let rows = rows.into_iter().map(|(id, row)| row.partition(message.group_id, id));
+                self.trim_early(&leader, rows.collect(), *before_millis, deadline).await
+            }
         }
     }
 
@@ -184,7 +192,7 @@ impl Streams {
     }
 }
 
-fn message(
+pub(super) fn message(
     source: &StreamSource,
     group_id: GroupId,
     partitions: Vec<PartitionId>,
@@ -200,6 +208,6 @@ fn message(
     }
 }
 
-fn unexpected() -> ApiError {
+pub(super) fn unexpected() -> ApiError {
     ApiError::internal("another node sent an unexpected type of answer")
 }

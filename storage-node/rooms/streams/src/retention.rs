@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use stator_catalog::message::Refusal;
+use stator_catalog::message::{Refusal, StreamAnswer};
 use stator_catalog::rows::{PartitionRow, PartitionStateRow};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_engine::{Direction, Keyspace};
@@ -23,11 +23,21 @@ use super::Streams;
 use super::mark::mark_append;
 use super::view::PartitionLog;
 
-/// Records removed by one log entry.
+/// The records that one log entry removes, and their bytes. The leader reads them on a thread of the runtime.
 const TRIMMED_AT_ONCE: usize = 500;
+const TRIMMED_BYTES_AT_ONCE: usize = 2 << 20;
 /// The longest pause between two rounds.
 const LOOK_EVERY_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY_MIN: Duration = Duration::from_millis(100);
+
+/// The records that one log entry removes.
+#[derive(Default)]
+struct Batch {
+    positions: Vec<ChangePosition>,
+    size_bytes: usize,
+    /// Whether more records may be due.
+    is_full: bool,
+}
 
 impl Streams {
     /// Tends the change logs of the groups that this node leads, until it stops.
@@ -54,46 +64,84 @@ impl Streams {
         let partitions = partitions_of(&*self.cluster.engine.snapshot(), group)?;
         for (partition_id, row) in partitions {
             let partition = row.partition(group, partition_id);
-            while self.trim(leader, &partition).await? {}
+            // Only full batches are repeated. On a busy table, another record expires during each batch.
+            while self.trim(leader, &partition).await?.is_some_and(|batch| batch.is_full) {}
             self.tend_marks(leader, &partition, &row).await?;
             tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// Removes the next old records. Returns whether there may be more.
-    async fn trim(&self, leader: &Leader, partition: &PartitionRow) -> Result<bool, Refusal> {
-        let old = self.old_records(partition.partition_id)?;
-        let Some(last) = old.last() else {
-            return Ok(false);
+    /// Removes records older than `before_millis`, for half of the time until `deadline`. The regular rounds remove the rest.
+    pub(super) async fn trim_early(
+        &self,
+        leader: &Leader,
+        partitions: Vec<PartitionRow>,
+        before_millis: u64,
+        deadline: Instant,
+    ) -> Result<StreamAnswer, Refusal> {
+        let end = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut trims = self.trims.lock().await;
+        for partition in &partitions {
+            let horizon = trims.entry(partition.partition_id).or_default();
+            *horizon = before_millis.max(*horizon);
+        }
+        drop(trims);
+        let mut removed_bytes = 0;
+        for partition in &partitions {
+            while let Some(batch) = self.trim(leader, partition).await? {
+                removed_bytes += batch.size_bytes as u64;
+                if Instant::now() >= end {
+                    return Ok(StreamAnswer::Trimmed { removed_bytes, is_complete: false });
+                }
+            }
+        }
+        Ok(StreamAnswer::Trimmed { removed_bytes, is_complete: true })
+    }
+
+    /// Removes the next old records, and returns them. `None` if there are none.
+    async fn trim(
+        &self,
+        leader: &Leader,
+        partition: &PartitionRow,
+    ) -> Result<Option<Batch>, Refusal> {
+        let (id, mut trims) = (partition.partition_id, self.trims.lock().await);
+        let horizon = self.removal_horizon_millis().max(trims.get(&id).copied().unwrap_or(0));
+        let old = self.old_records(id, horizon)?;
+        let Some(last) = old.positions.last() else {
+            trims.remove(&id);
+            return Ok(None);
         };
-        let more = old.len() == TRIMMED_AT_ONCE;
         let trimmed = EngineWrite {
             keyspace: Keyspace::Changes,
-            key: trimmed_key(partition.partition_id.0).into(),
+            key: trimmed_key(id.0).into(),
             value: Some(last.encode()),
         };
-        let prefix = stream_prefix(partition.partition_id.0);
-        let mut writes = removals(&prefix, &old);
+        let mut writes = removals(&stream_prefix(id.0), &old.positions);
         writes.push(trimmed);
         let changes = Changes::of_rows(writes, Vec::new());
         leader.log_own(partition, changes, Instant::now() + REQUEST_TIMEOUT).await?;
-        Ok(more)
+        Ok(Some(old))
     }
 
-    fn old_records(&self, partition_id: PartitionId) -> Result<Vec<ChangePosition>, Refusal> {
+    /// Returns the next records that are older than `horizon_millis`.
+    fn old_records(
+        &self,
+        partition_id: PartitionId,
+        horizon_millis: u64,
+    ) -> Result<Batch, Refusal> {
         let state = self.cluster.engine.snapshot();
         let log = PartitionLog::new(&*state, partition_id);
-        let horizon = self.removal_horizon_millis();
-        let first = ChangePosition::default();
-        let mut old = Vec::new();
-        for entry in log.records(first, None, Direction::Forward) {
+        let mut old = Batch::default();
+        for entry in log.records(ChangePosition::default(), None, Direction::Forward) {
             let (position, value) = entry?;
-            let record = StreamRecord::decode(&value)?;
-            if Hlc(record.hlc).millis() >= horizon || old.len() == TRIMMED_AT_ONCE {
+            old.is_full =
+                old.positions.len() == TRIMMED_AT_ONCE || old.size_bytes >= TRIMMED_BYTES_AT_ONCE;
+            if old.is_full || Hlc(StreamRecord::decode(&value)?.hlc).millis() >= horizon_millis {
                 break;
             }
-            old.push(position);
+            old.positions.push(position);
+            old.size_bytes += value.len();
         }
         Ok(old)
     }

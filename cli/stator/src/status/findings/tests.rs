@@ -345,10 +345,10 @@ fn a_wrong_certificate_costs_no_volume_and_commands_name_the_region() {
 #[test]
 fn the_text_shows_encryption_and_closed_tables() {
     let mut seen = seen(&[]);
-    assert!(!seen.text(&Commands::default(), false).contains("Encryption:"));
+    assert!(!seen.text(&Commands::default(), Default::default()).contains("Encryption:"));
     let status = json!({"state": "On", "message": "by key 1", "inaccessibleTables": ["orders"]});
     seen.cluster.as_mut().unwrap().encryption = serde_json::from_value(status).unwrap();
-    let text = seen.text(&Commands::default(), false);
+    let text = seen.text(&Commands::default(), Default::default());
     assert!(text.contains(" on; by key 1\n"), "{text}");
     assert!(text.contains("warning: table orders refuses requests"), "{text}");
 }

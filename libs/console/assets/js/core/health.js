@@ -14,6 +14,23 @@ const NODE_STATES = {
 export const nodeState = ({ state, rollback }) =>
   rollback ? ["Stays out", "bad"] : (NODE_STATES[state] ?? [state, "bad"]);
 
+const SPACE_KINDS = {
+  Items: "Items",
+  Indexes: "Indexes",
+  Stream: "Stream",
+  IndexBacklog: "Index backlog",
+  ChangeLog: "Change log",
+  Garbage: "Deleted and overwritten rows",
+  RaftLog: "Raft log",
+  OtherFiles: "Other files",
+};
+
+/** Names one use of a node's disk space, as `stator status --space` does. */
+export function spaceLabel({ kind, table = undefined, isDeleted = false }) {
+  const owner = table && ` of ${isDeleted ? "the deleted table " : ""}${table}`;
+  return (SPACE_KINDS[kind] ?? "Internal data") + (owner ?? "");
+}
+
 const LEVELS = { error: "bad", warning: "warn", note: "info" };
 
 const UNREPORTED = {

@@ -1,11 +1,12 @@
-import { count, dateTime, plural, size, timeOfDay } from "../core/format.js";
-import { findings, lagOf, nodeState } from "../core/health.js";
+import { count, dateTime, elapsed, plural, size, timeOfDay } from "../core/format.js";
+import { findings, lagOf, nodeState, spaceLabel } from "../core/health.js";
 import { fill, h } from "../ui/dom.js";
 import { badge, card, dataTable, facts, figures, meter, muted, pageHeader } from "../ui/parts.js";
 import { notice, poll, spinner } from "../ui/states.js";
 import { noAdminApi } from "./live-charts.js";
 
 const POLL_SECONDS = 3;
+const SHOWN_USES = 4;
 
 export function clusterPage(page) {
   if (!page.client.settings.hasAdminApi) return [pageHeader("Cluster"), noAdminApi("a cluster")];
@@ -88,7 +89,9 @@ function clusterView(status) {
   ];
 }
 
-function nodeCard({ name, state, rollback, version, disk, replicas, isLeaving, scrub }, groups) {
+const useView = (used) => h("div", `${spaceLabel(used)}: ${size(used.sizeBytes)}`);
+
+function nodeCard({ name, state, rollback, version, disk, space, replicas, isLeaving, scrub }, groups) {
   const diskView = disk && [
     `${size(disk.freeBytes)} free of ${size(disk.sizeBytes)}`,
     meter("Disk used", 1 - disk.freeBytes / disk.sizeBytes, disk.isShort ? "bad" : ""),
@@ -100,6 +103,8 @@ function nodeCard({ name, state, rollback, version, disk, replicas, isLeaving, s
       ["Leads", plural(groups.filter(({ leader }) => leader === name).length, "group")],
       ["Replicas", count(replicas)],
       ["Disk", diskView ?? muted(state === "Ready" ? "In memory" : "Unknown")],
+      space && ["Largest", space.uses.slice(0, SHOWN_USES).map(useView)],
+      space?.fullInSeconds > 0 && ["Full in", `${elapsed(space.fullInSeconds)} at this rate`],
       ["Version", version || muted("Unknown")],
       scrub?.last && ["Data checked", dateTime(scrub.last.endedAtMillis / 1000)],
     ]),

@@ -42,11 +42,13 @@ pub enum UnfitReason {
     Damage,
     /// The node lacks the master key.
     MasterKey,
+    /// The node's disk is nearly full, and those of other nodes are not.
+    DiskSpace,
 }
 
 impl UnfitReason {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Disk, Self::Network, Self::Pause, Self::Damage, Self::MasterKey];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Disk, Self::Network, Self::Pause, Self::Damage, Self::MasterKey, Self::DiskSpace];
 
     pub(crate) fn label(self) -> &'static str {
         match self {
@@ -55,6 +57,7 @@ impl UnfitReason {
             Self::Pause => "pause",
             Self::Damage => "damage",
             Self::MasterKey => "master_key",
+            Self::DiskSpace => "disk_space",
         }
     }
 
@@ -66,6 +69,7 @@ impl UnfitReason {
             Self::Pause => UnfitCause::Pause,
             Self::Damage => UnfitCause::Damage,
             Self::MasterKey => UnfitCause::MasterKey,
+            Self::DiskSpace => UnfitCause::DiskSpace,
         }
     }
 
@@ -77,6 +81,7 @@ impl UnfitReason {
             Self::Pause => "its process was paused for more than a second",
             Self::Damage => "it has failed to read some of its data",
             Self::MasterKey => "it lacks the master key",
+            Self::DiskSpace => "its disk is nearly full",
         }
     }
 }

@@ -8,7 +8,8 @@
 //! 4. Some nodes have more replicas than others.
 //! 5. Some nodes are the preferred leaders of more groups than others.
 //!
-//! A voter is only ever exchanged for another one, so a group keeps its number of replicas. Only the second rule changes that number.
+//! A voter is exchanged for another one, so a group keeps its number of replicas. The exception is a paused replica that its full node
+//! gives up (ADR 0065): it leaves at once, and the second rule adds a voter when a node has space.
 //! A node that does not answer keeps its replicas for a while, because it may just restart. It gets no new ones.
 //!
 //! Several groups change at once. A node receives at most [`COPIES_PER_NODE`] replicas at a time, and sends as many.
@@ -51,6 +52,8 @@ pub struct Observed {
     pub(crate) lost: BTreeSet<NodeId>,
     /// The replicas that could not serve as leaders now.
     pub(crate) stalled: BTreeSet<(GroupId, NodeId)>,
+    /// The paused replicas that their nodes want to remove.
+    pub(crate) given_up: BTreeSet<(GroupId, NodeId)>,
 }
 
 /// The disk space and the replicas of a node that is ready.
@@ -101,6 +104,7 @@ impl Observed {
             leaders: BTreeMap::new(),
             lost,
             stalled: BTreeSet::new(),
+            given_up: BTreeSet::new(),
         }
     }
 
@@ -140,6 +144,7 @@ pub(crate) fn next_assignment(state: &CatalogState, seen: &Observed) -> Option<A
     }
     map.call_off()
         .or_else(|| map.replace_leavers())
+        .or_else(|| map.remove_given_up())
         .or_else(|| map.add_voters())
         .or_else(|| map.spread_over_racks())
         .or_else(|| map.move_replica())
@@ -261,6 +266,27 @@ impl<'a> Map<'a> {
                     ),
                 };
             self.replace(row, *leaver, reason).filter(|next| self.may_receive(row, &next.voters))
+        })
+    }
+
+    /// Removes a paused voter that its node gives up, if the other two serve and have space.
+    fn remove_given_up(&self) -> Option<Assignment> {
+        self.free.iter().filter(|row| row.voters.len() == VOTERS).find_map(|row| {
+            let has =
+                |replicas: &BTreeSet<_>, node: &NodeId| replicas.contains(&(row.group_id, *node));
+            let leaver = row.voters.iter().find(|node| has(&self.seen.given_up, node))?;
+            let voters = Vec::from_iter(row.voters.iter().copied().filter(|node| node != leaver));
+            let serves = |node: &NodeId| {
+                self.stays(*node)
+                    && !has(&self.seen.stalled, node)
+                    && self.seen.nodes.get(node).is_some_and(|seen| seen.has_room)
+            };
+            let reason = "a full node needs the space of its paused replica";
+            voters.iter().all(serves).then_some(Assignment {
+                group_id: row.group_id,
+                voters,
+                reason,
+            })
         })
     }
 

@@ -417,3 +417,24 @@ fn a_group_keeps_its_voters_while_one_installs_a_snapshot() {
     let next = assignments(&nodes.state, &seen);
     assert!(!next.is_empty() && next.iter().all(|next| next.group_id != first));
 }
+
+#[test]
+fn a_replica_that_its_full_node_gives_up_leaves_and_returns_when_there_is_space() {
+    let mut nodes = Nodes::new(&[1, 2, 3], &[&[3, 1, 2]]);
+    let (group, full) = (GroupId(1), NodeId(3));
+    let next = |nodes: &Nodes, change: &dyn Fn(&mut Observed)| {
+        let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
+        seen.nodes.get_mut(&full).unwrap().has_room = false;
+        seen.given_up.insert((group, full));
+        change(&mut seen);
+        next_assignment(&nodes.state, &seen)
+    };
+    assert_eq!(next(&nodes, &|seen| seen.given_up.clear()), None);
+    assert_eq!(next(&nodes, &|seen| drop(seen.nodes.remove(&NodeId(1)))), None);
+    assert_eq!(next(&nodes, &|seen| seen.stalled.extend([(group, NodeId(2))])), None);
+    let left = next(&nodes, &|_| {}).unwrap();
+    assert_eq!(left.voters, [NodeId(1), NodeId(2)]);
+    Arc::make_mut(&mut nodes.state.groups).insert(group, left.row());
+    assert_eq!(next(&nodes, &|_| {}), None, "the node has no space yet");
+    assert_eq!(nodes.next().unwrap().voters, [NodeId(1), NodeId(2), full]);
+}

@@ -1,0 +1,158 @@
+//! Findings about disks that are full or will be soon. They name what takes the space, and the remedy that frees it.
+
+use super::{Action, Commands, Finding, Severity};
+use crate::text::{counted, shell_word, size, span};
+use crate::{ClusterStatus, GroupStatus, NodeStatus, SpaceKind, SpaceUse};
+
+/// A disk that will be full within this time gets a note.
+const SOON_SECONDS: u64 = 24 * 3_600;
+/// The number of uses that a finding names.
+const NAMED_USES: usize = 3;
+
+pub(super) fn of_disk(
+    node: &NodeStatus,
+    cluster: &ClusterStatus,
+    commands: &Commands,
+) -> Option<Finding> {
+    let (disk, name) = (node.disk.as_ref()?, &node.name);
+    let full_in = node.space.as_ref().and_then(|space| space.full_in_seconds);
+    let has_space = format!("the disk of {name} has space for {}", size(disk.usable_bytes()));
+    let (severity, mut what) = match full_in {
+        _ if disk.is_short && is_bypassed(node, cluster) => (
+            Severity::Warning,
+            format!(
+                "the disk of {name} is full: it has paused {}, so redundancy is reduced, and writes go on without it",
+                counted(node.paused_groups.len(), "replica")
+            ),
+        ),
+        _ if disk.is_short => (
+            Severity::Error,
+            format!("the disk of {name} is full: writes that add data are refused"),
+        ),
+        Some(seconds) if seconds < SOON_SECONDS => (
+            Severity::Note,
+            format!("{has_space}, and will be full in {} at this rate", span(seconds)),
+        ),
+        _ if disk.usable_bytes() < disk.size_bytes / 10 => (Severity::Note, has_space),
+        _ => return None,
+    };
+    let uses = node.space.as_ref().map_or(&[][..], |space| &space.uses);
+    let largest = uses.iter().take(NAMED_USES).map(|it| format!("{it}, {}", size(it.size_bytes)));
+    if !uses.is_empty() {
+        what += &format!(". Largest: {}", Vec::from_iter(largest).join("; "));
+    }
+    let freeing = uses.iter().find_map(|used| remedy_for(used, commands));
+    let (action, freeing) =
+        freeing.unwrap_or_else(|| (Action::Other, "delete tables or items".to_owned()));
+    let enlarging = match commands.kubectl {
+        Some(_) => "raise spec.volume.size of the StorageCluster",
+        None => "enlarge the volume",
+    };
+    Some(severity.finding(what, format!("{freeing}, or {enlarging}")).with(action))
+}
+
+/// Whether each data group in which the full `node` votes goes on without it.
+fn is_bypassed(node: &NodeStatus, cluster: &ClusterStatus) -> bool {
+    let has_space = |name: &str| {
+        let node = cluster.nodes.iter().find(|node| node.name == name);
+        node.is_some_and(|node| !node.disk.as_ref().is_some_and(|disk| disk.is_short))
+    };
+    let goes_on = |group: &GroupStatus| {
+        let serving = group.voters.iter().filter(|voter| voter.caught_up && has_space(&voter.name));
+        node.paused_groups.contains(&group.group_id) && serving.count() > group.voters.len() / 2
+    };
+    let is_its = |group: &&GroupStatus| {
+        group.group_id != 0 && group.voters.iter().any(|voter| voter.name == node.name)
+    };
+    !node.paused_groups.is_empty() && cluster.groups.iter().filter(is_its).all(goes_on)
+}
+
+/// Returns what frees the space of `used`. `None` if a user cannot free it.
+fn remedy_for(used: &SpaceUse, Commands { stator, .. }: &Commands) -> Option<(Action, String)> {
+    let table = used.table.as_deref().unwrap_or_default();
+    let word = shell_word(table);
+    let remedy = match used.kind {
+        SpaceKind::Stream => {
+            let flags = if used.is_deleted { "--deleted --keep 0s" } else { "--keep 1h" };
+            let action = Action::TrimStream { table: table.to_owned(), deleted: used.is_deleted };
+            let command = format!("{stator} trim-stream {word} {flags}");
+            return Some((action, format!("give up old stream records with `{command}`")));
+        }
+        SpaceKind::Items | SpaceKind::Indexes if used.is_deleted => format!(
+            "let the last backup of {table} finish, or give that table up with `{stator} backup-store abandon-last-backup {word}`"
+        ),
+        SpaceKind::Items => format!("delete tables or items, such as those of {table}"),
+        SpaceKind::Indexes => format!("delete items or global indexes of {table}"),
+        SpaceKind::IndexBacklog => format!("let the global indexes of {table} catch up"),
+        SpaceKind::ChangeLog => {
+            format!("repair the backup store or the link to the Region that {table} waits for")
+        }
+        SpaceKind::Garbage => return Some((Action::Wait, "wait for the compactions".to_owned())),
+        SpaceKind::OtherFiles => "remove files of other programs from that disk".to_owned(),
+        SpaceKind::RaftLog | SpaceKind::Internal => return None,
+    };
+    Some((Action::Other, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns the finding about n3 in a cluster with one data group. `caught_up` tells of n1 and n2.
+    fn finding(mut n3: Value, caught_up: [bool; 2]) -> Option<Finding> {
+        n3["name"] = json!("n3");
+        let cluster = json!({
+            "nodes": [{"name": "n1"}, {"name": "n2"}, n3],
+            "groups": [{"groupId": 1, "voters": [
+                {"name": "n1", "caughtUp": caught_up[0]}, {"name": "n2", "caughtUp": caught_up[1]}, {"name": "n3"},
+            ]}],
+        });
+        let cluster: ClusterStatus = serde_json::from_value(cluster).unwrap();
+        of_disk(&cluster.nodes[2], &cluster, &Commands::default())
+    }
+
+    #[test]
+    fn a_full_disk_only_warns_if_its_groups_really_go_on() {
+        let severity = |paused: &[u32], caught_up| {
+            let n3 = json!({"disk": {"isShort": true}, "pausedGroups": paused});
+            finding(n3, caught_up).unwrap().severity
+        };
+        assert_eq!(severity(&[1], [true, true]), Severity::Warning);
+        assert_eq!(severity(&[1], [true, false]), Severity::Error);
+        assert_eq!(severity(&[2], [true, true]), Severity::Error);
+        assert_eq!(severity(&[], [true, true]), Severity::Error);
+    }
+
+    #[test]
+    fn the_remedy_frees_the_largest_use_that_a_user_can_free() {
+        let uses = json!([
+            {"kind": "RaftLog", "sizeBytes": 400 << 20},
+            {"kind": "Stream", "table": "orders", "isDeleted": true, "sizeBytes": 300 << 20},
+            {"kind": "Items", "table": "users", "sizeBytes": 2 << 20},
+            {"kind": "SomethingNew", "sizeBytes": 1},
+        ]);
+        let n3 = json!({"disk": {"isShort": true}, "space": {"uses": uses}});
+        let found = finding(n3, [true, true]).unwrap();
+        assert_eq!(
+            found.what,
+            "the disk of n3 is full: writes that add data are refused. Largest: Raft log, 400 MiB; \
+             stream of the deleted table orders, 300 MiB; items of users, 2.0 MiB"
+        );
+        assert!(found.remedy.contains("trim-stream orders --deleted --keep 0s"), "{found:?}");
+        assert_eq!(found.action, Action::TrimStream { table: "orders".to_owned(), deleted: true });
+    }
+
+    #[test]
+    fn a_disk_that_will_be_full_within_a_day_gets_a_note() {
+        let what = |seconds: u64| {
+            let disk = json!({"sizeBytes": 2_048, "freeBytes": 1_024});
+            let n3 = json!({"disk": disk, "space": {"fullInSeconds": seconds}});
+            finding(n3, [true, true]).map(|found| found.what)
+        };
+        let soon = "the disk of n3 has space for 1.0 KiB, and will be full in 5 hours at this rate";
+        assert_eq!(what(20_000).as_deref(), Some(soon));
+        assert_eq!(what(SOON_SECONDS), None);
+    }
+}

@@ -1,0 +1,149 @@
+//! What follows from the free space of a group's voters: who pauses, who leads, and whether data is refused. Pure (ADR 0065).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use stator_admin_api::DiskStatus;
+use stator_replication::{GroupId, NodeId};
+
+/// A disk has ample space if this part of it is usable, or else [`AMPLE_BYTES_MAX`].
+const AMPLE_PART: u64 = 10;
+const AMPLE_BYTES_MAX: u64 = 4 << 30;
+
+/// What the other nodes have last reported about their disks.
+#[derive(Debug, Default)]
+pub struct Survey {
+    /// The other nodes that have answered.
+    pub peers: BTreeMap<NodeId, PeerDisk>,
+    /// The replicas, also of this node, that cannot serve or that lack committed entries.
+    pub behind: BTreeSet<(GroupId, NodeId)>,
+}
+
+/// The disk of another node.
+#[derive(Debug, Default)]
+pub struct PeerDisk {
+    /// All zero for a node in memory.
+    pub disk: DiskStatus,
+    /// The groups whose entries the node refuses.
+    pub paused: BTreeSet<GroupId>,
+}
+
+/// A group as the catalog has it.
+pub(super) type Group<'a> = (GroupId, &'a [NodeId]);
+
+fn ample_bytes(disk: &DiskStatus) -> u64 {
+    (disk.size_bytes / AMPLE_PART).min(AMPLE_BYTES_MAX)
+}
+
+/// Whether a node should leave its leaderships to nodes with ample space. It gives them up before it has to refuse their writes.
+pub(super) fn is_nearly_full(disk: &DiskStatus, was_nearly_full: bool) -> bool {
+    let enough_bytes = ample_bytes(disk) / if was_nearly_full { 1 } else { 2 };
+    disk.is_short || disk.usable_bytes() < enough_bytes
+}
+
+impl Survey {
+    /// Whether the other voters have a majority that is current and has ample space.
+    ///
+    /// Equal disks fill up together. Without the margin, the first one would miss the deletions that free all of them.
+    pub(super) fn has_ample_majority(&self, (group, voters): Group<'_>) -> bool {
+        let is_ample = |voter: &&NodeId| {
+            let disk = self.peers.get(voter).map(|peer| &peer.disk);
+            disk.is_some_and(|disk| !disk.is_short && disk.usable_bytes() >= ample_bytes(disk))
+                && !self.behind.contains(&(group, **voter))
+        };
+        voters.iter().filter(is_ample).count() > voters.len() / 2
+    }
+
+    /// Whether the follower `me` pauses its replica of a group.
+    ///
+    /// If the group needs it, it follows into its reserve. But entries that it has missed may add data, so it keeps half of the reserve.
+    pub(super) fn pauses(&self, me: NodeId, own: &DiskStatus, group: Group<'_>) -> bool {
+        let is_exhausted = own.free_bytes < own.reserved_bytes / 2;
+        own.is_short
+            && (self.has_ample_majority(group)
+                || is_exhausted && self.behind.contains(&(group.0, me)))
+    }
+
+    /// Returns the voter whose disk keeps a group from taking more data. `is_paused` says whether this node has paused its replica.
+    pub(super) fn obstacle<'a>(
+        &'a self,
+        (me, own, is_paused): (NodeId, &'a DiskStatus, bool),
+        (group, voters): Group<'_>,
+    ) -> Option<(NodeId, &'a DiskStatus)> {
+        let known = voters.iter().filter_map(|voter| match self.peers.get(voter) {
+            _ if *voter == me => Some((me, own, is_paused)),
+            peer => peer.map(|peer| (*voter, &peer.disk, peer.paused.contains(&group))),
+        });
+        let (short, others): (Vec<_>, Vec<_>) = known.partition(|(_, disk, _)| disk.is_short);
+        let has_majority = others.len() > voters.len() / 2;
+        let obstacle = short.into_iter().find(|(.., is_paused)| !(*is_paused && has_majority));
+        obstacle.map(|(voter, disk, _)| (voter, disk))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+    const GROUP: Group<'static> = (GroupId(7), &[ME, NodeId(2), NodeId(3)]);
+
+    /// A disk of 1,000 bytes with a reserve of 100.
+    fn disk(free_bytes: u64) -> DiskStatus {
+        DiskStatus {
+            size_bytes: 1_000,
+            free_bytes,
+            reserved_bytes: 100,
+            is_short: free_bytes < 100,
+        }
+    }
+
+    /// The nodes from 2 on have this much free space.
+    fn survey(free: &[u64], behind: &[u64]) -> Survey {
+        let peer = |free: &u64| PeerDisk { disk: disk(*free), paused: BTreeSet::new() };
+        Survey {
+            peers: (2..).map(NodeId).zip(free.iter().map(peer)).collect(),
+            behind: behind.iter().map(|node| (GROUP.0, NodeId(*node))).collect(),
+        }
+    }
+
+    #[test]
+    fn a_full_follower_pauses_if_the_others_can_go_on_without_it() {
+        let pauses = |own, free, behind| survey(free, behind).pauses(ME, &disk(own), GROUP);
+        assert!(pauses(99, &[200, 200], &[]));
+        assert!(!pauses(100, &[200, 200], &[]));
+        assert!(!pauses(99, &[200, 199], &[]), "the disks fill up together");
+        assert!(!pauses(99, &[900], &[]), "a voter is away");
+        assert!(!pauses(99, &[900, 900], &[3]), "a voter is behind");
+    }
+
+    #[test]
+    fn a_follower_that_is_needed_keeps_half_of_its_reserve_only_if_it_has_missed_entries() {
+        let pauses = |own, behind| survey(&[50, 50], behind).pauses(ME, &disk(own), GROUP);
+        assert!(!pauses(1, &[]), "it must follow the deletions");
+        assert!(!pauses(50, &[1]));
+        assert!(pauses(49, &[1]));
+    }
+
+    #[test]
+    fn data_is_refused_for_a_full_voter_unless_it_has_paused_and_a_majority_has_space() {
+        let obstacle = |survey: &Survey, own, is_paused| {
+            survey.obstacle((ME, &disk(own), is_paused), GROUP).map(|(node, _)| node.0)
+        };
+        let mut third_is_full = survey(&[900, 50], &[]);
+        assert_eq!(obstacle(&third_is_full, 900, false), Some(3), "as a node of 0.4 would");
+        third_is_full.peers.get_mut(&NodeId(3)).unwrap().paused.insert(GROUP.0);
+        assert_eq!(obstacle(&third_is_full, 900, false), None);
+        assert_eq!(obstacle(&third_is_full, 50, true), Some(1));
+        third_is_full.peers.remove(&NodeId(2));
+        assert_eq!(obstacle(&third_is_full, 900, false), Some(3));
+        assert_eq!(obstacle(&survey(&[900, 900], &[]), 50, true), None);
+        assert_eq!(obstacle(&survey(&[], &[]), 900, false), None, "silent nodes may be gone");
+    }
+
+    #[test]
+    fn a_node_that_is_nearly_full_stays_so_until_it_has_ample_space() {
+        let at = |was| [149, 150, 199, 200].map(|free| is_nearly_full(&disk(free), was));
+        assert_eq!(at(false), [true, false, false, false]);
+        assert_eq!(at(true), [true, true, true, false]);
+    }
+}
