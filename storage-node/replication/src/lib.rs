@@ -16,13 +16,10 @@
 //!   [`GroupHandle::propose_holding`] keeps a value, such as a latch, until the outcome is settled.
 
 pub mod planted;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
 
 mod backing;
 mod blocking;
 mod command;
-mod directory;
 mod entry;
 mod gate;
 mod group;
@@ -45,13 +42,15 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(feature = "testing")]
+pub use stator_log_directory::testing;
+pub use stator_log_directory::{DiskDirectory, LogDirectory, LogFile, Pause};
 pub use stator_rpc as rpc;
 pub use stator_types::{
     APPEND_SUFFIX_LEN, APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, SYSTEM_KEY_MIN,
 };
 
 pub use self::command::{CommandError, Images, LogCommand};
-pub use self::directory::{DiskDirectory, LogDirectory, LogFile, Pause};
 pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;

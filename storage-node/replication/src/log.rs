@@ -39,7 +39,7 @@ use stator_kit::task::TaskOwner;
 
 pub use self::sync_times::SyncTimes;
 pub use self::synced_batch::SyncedBatch;
-use crate::directory::LogDirectory;
+use stator_log_directory::LogDirectory;
 
 pub(crate) use self::storage::GroupLogStorage;
 

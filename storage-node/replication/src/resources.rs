@@ -6,7 +6,6 @@ use stator_engine::Engine;
 use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 
-use crate::directory::LogDirectory;
 use crate::gate::Gate;
 use crate::ids::NodeId;
 use crate::levels::Levels;
@@ -18,6 +17,7 @@ use crate::state::checkpoint::Checkpoint;
 use crate::state::engine_writer::EngineWriter;
 use crate::state::outcomes::RecentOutcomes;
 use crate::{Execution, GroupConfig, GroupData, ReplicationOptions, Ticker, Timing};
+use stator_log_directory::LogDirectory;
 
 /// See the module head. Clones share everything.
 #[derive(Clone)]

@@ -19,10 +19,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use stator_engine::{Direction, EngineError, EngineSnapshot, Keyspace};
 
 use self::turns::Turn;
-use crate::directory::{LogDirectory, LogFile};
 use crate::ids::GroupId;
 use crate::state::rows::{AppliedState, get_ranges, put_ranges, replicated_range};
 use crate::{GroupData, OwnedRange};
+use stator_log_directory::{LogDirectory, LogFile};
 
 const FORMAT_VERSION: u8 = 1;
 const BLOCK_HEADER: u8 = 1;

@@ -7,7 +7,7 @@ use super::record::{Record, decode_record};
 /// The version that this build writes, and the newest that it reads.
 pub(super) const FORMAT_VERSION: u16 = 1;
 /// Batches begin at multiples of this, so that a write never touches a sector that an earlier sync made durable.
-pub(crate) const SECTOR: usize = 512;
+pub(crate) const SECTOR: usize = stator_log_directory::SECTOR;
 /// The segment's header takes the first sector.
 pub(super) const SEGMENT_HEADER_SIZE: usize = SECTOR;
 pub(super) const BATCH_HEADER_SIZE: usize = 24;

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use super::format::Location;
 use super::record::{Record, decode_record};
 use super::segments::OpenSegments;
-use crate::directory::LogFile;
 use crate::entry::{LogEntry, LogPosition, Payload, Vote};
+use stator_log_directory::LogFile;
 
 /// Bytes of written entries that each group keeps in memory, beside all that are not yet written. Followers that keep up
 /// and the state machine read from here; a follower that catches up makes this node read from disk.

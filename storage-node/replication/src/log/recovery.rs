@@ -15,9 +15,9 @@ use super::group_log::GroupLog;
 use super::record::{Marks, Record};
 use super::segments::SegmentContents;
 use super::watermark::Watermark;
-use crate::directory::{LogDirectory, LogFile};
 use crate::entry::{LogPosition, Vote};
 use crate::ids::GroupId;
+use stator_log_directory::{LogDirectory, LogFile};
 
 const TRUNCATED: &str = "is truncated, damaged or outdated";
 

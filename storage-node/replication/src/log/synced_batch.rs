@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::recovery::recover;
 use super::watermark::Watermark;
-use crate::directory::LogDirectory;
+use stator_log_directory::LogDirectory;
 
 /// A batch that the log with this salt has synced.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 
-use crate::directory::{LogDirectory, LogFile};
+use stator_log_directory::{LogDirectory, LogFile};
 
 const FILE: &str = "watermark";
 const MAGIC: &[u8; 8] = b"STATORWM";

@@ -19,7 +19,6 @@ use stator_kit::task::TaskOwner;
 use tokio::time::timeout;
 
 use crate::Execution;
-use crate::directory::LogDirectory;
 use crate::ids::GroupId;
 use crate::peers::screen::{Rejected, Screen};
 use crate::raft::{RaftSnapshot, RaftVote, from_vote, to_vote};
@@ -27,6 +26,7 @@ use crate::resources::Resources;
 use crate::snapshot::turns::{Turn, Turns, lacks_space, wait_for_space};
 use crate::snapshot::{Receiving, SnapshotData};
 use crate::state_machine::{Raft, StateMachine};
+use stator_log_directory::LogDirectory;
 
 /// How long a transfer may stand still. The sender gives it up after half of that time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(120);

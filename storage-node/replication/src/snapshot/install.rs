@@ -17,10 +17,10 @@ use stator_engine::{Engine, KeyBounds, Keyspace, WriteBatch};
 
 use super::turns::{lacks_space, wait_for_space};
 use super::{BLOCK_SIZE_BYTES, Block, SnapshotReader, is_snapshot_file, ranges_of, slice};
-use crate::directory::LogDirectory;
 use crate::ids::GroupId;
 use crate::state::rows::{AppliedState, Installing};
 use crate::{GroupData, OwnedRange};
+use stator_log_directory::LogDirectory;
 
 /// The bytes of items that the engine ingests as one file.
 const INGESTED_BYTES: usize = 8 << 20;

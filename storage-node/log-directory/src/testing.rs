@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::directory::{LogDirectory, LogFile};
-use crate::log::format::SECTOR;
+use crate::{LogDirectory, LogFile, SECTOR};
 
 /// What a crash does with what was not synced.
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]

@@ -1,7 +1,10 @@
-//! The file trait of the log, and its implementation on a real directory.
+//! The file trait of the Raft log, and its implementation on a real directory.
 //!
 //! It offers only what the log needs: reads and writes at an offset, sync of data, sync of the directory.
 //! `testing::LossyDirectory` implements it for tests, and loses what was not synced.
+
+#[cfg(feature = "testing")]
+pub mod testing;
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -9,6 +12,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The bytes that a disk writes atomically.
+pub const SECTOR: usize = 512;
 
 /// The zeros that one sync of a new file writes: at full speed, and beside the requests of clients.
 const PART_BYTES: usize = 1 << 20;
