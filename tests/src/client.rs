@@ -260,6 +260,11 @@ impl SendError {
     }
 }
 
+/// Whether an error of [`Client::send_bytes`] means that no connection was made.
+pub(crate) fn is_unreachable(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(SendError::is_connect)
+}
+
 pub(crate) fn classify(status: StatusCode, body: &[u8]) -> Answer {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     if status == StatusCode::OK {

@@ -1,6 +1,7 @@
 //! Test equipment: clusters of processes, kind clusters, workloads that record histories, and the checkers
 //! that judge them.
 
+pub mod applications;
 pub mod client;
 pub mod history;
 pub mod images;

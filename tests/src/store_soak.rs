@@ -3,4 +3,3 @@
 pub mod disk;
 pub mod memory;
 pub mod vitals;
-pub mod writers;

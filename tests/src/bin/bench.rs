@@ -40,6 +40,8 @@ mod servers;
 mod sides;
 #[path = "bench/steady.rs"]
 mod steady;
+#[path = "bench/workloads.rs"]
+mod workloads;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -97,6 +99,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures the cost of contributor insights.
     #[arg(long)]
     insights: bool,
+    /// Instead of all rows, measures each application workload on three nodes.
+    #[arg(long)]
+    workloads: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
@@ -209,6 +214,9 @@ fn main() -> Result<()> {
     }
     if options.insights {
         return insights::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
+    }
+    if options.workloads {
+        return runtime.block_on(workloads::run(&options));
     }
     if options.dax {
         let measured = (options.rounds, options.seconds);

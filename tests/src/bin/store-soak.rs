@@ -4,29 +4,33 @@
 //! At the end disk, log, open files and the time of a start must be what they were after the first quarter, memory must not
 //! have leaked, and every item must be as it was acknowledged. Node 0 is never restarted: what a process does not give back
 //! shows only while it runs.
+//!
+//! With `--turnover`, it checks the use of disk space under all workloads instead.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
+
+#[path = "store-soak/turnover.rs"]
+mod turnover;
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Parser;
 use http::Method;
-use serde_json::{Value, json};
-use stator_tests::client::Client;
-use stator_tests::node_processes::NodeProcesses;
+use serde_json::json;
+use stator_tests::applications::{Nodes, Progress, Running};
+use stator_tests::node_processes::{NodeProcesses, program};
 use stator_tests::store_soak::disk::SmallDisk;
 use stator_tests::store_soak::memory::{Floors, Sample};
 use stator_tests::store_soak::vitals::{Growth, Vitals, allocated_mib, millis};
-use stator_tests::store_soak::writers::{Writers, key, padding};
+use stator_workloads::{Application, Settings, Workload};
 use tokio::time::{Instant, sleep};
 
 const NODES: usize = 3;
-const TABLE: &str = "overwritten";
+const ITEM_BYTES: usize = 1_000;
 /// Items of each table that is made and deleted.
-const PASSING_ITEMS: usize = 2_000;
-const BATCH: usize = 25;
+const PASSING_ITEMS: u64 = 2_000;
 /// How long a start, a change of a table, or a follower that catches up may take.
 const LIMIT: Duration = Duration::from_secs(180);
 const WARM_UP_MAX: Duration = Duration::from_secs(1800);
@@ -55,6 +59,17 @@ struct Options {
     /// How long a follower is paused each time.
     #[arg(long, default_value_t = 60)]
     pause_seconds: u64,
+    /// Instead, all workloads write this many times the disk's size, while a node leaves and returns. No write may be refused.
+    #[arg(long, conflicts_with_all = ["seconds", "items", "writers", "pause_seconds"])]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    turnover: Option<u64>,
+    /// With `--turnover`, the share of the disk that the items take.
+    #[arg(long, default_value_t = 33, requires = "turnover")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..100))]
+    live_percent: u64,
+    /// Chooses the requests.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
 }
 
 #[tokio::main]
@@ -67,8 +82,14 @@ async fn main() -> Result<()> {
         let volume = folder.path().join(format!("node-{number}"));
         disks.push(SmallDisk::mount(&image, &volume, options.disk_mib << 20)?);
     }
+    let variables = options.turnover.map(|_| turnover::variables()).unwrap_or_default();
     let mut soak = Soak {
-        cluster: NodeProcesses::start(folder.path(), NODES)?,
+        cluster: NodeProcesses::start_with(
+            folder.path(),
+            NODES,
+            program("storage-node")?,
+            variables,
+        )?,
         samples: vec![Vec::new(); NODES],
         starts: Vec::new(),
         began: Instant::now(),
@@ -95,19 +116,29 @@ impl Soak {
         for number in 0..NODES {
             self.cluster.wait_ready(number, LIMIT).await?;
         }
-        let clients: Vec<_> = (0..NODES).map(|node| self.cluster.client(node)).collect();
-        create(&clients, TABLE).await?;
-        let writers = Writers::start(&clients, TABLE, options.items, options.writers);
-        let (pid, mut memory) = (self.cluster.pid(0)?, Vec::new());
-        tokio::select! {
-            disturbed = self.disturb(options, &clients, &writers) => disturbed?,
-            Err(problem) = follow_memory(pid, &writers, &mut memory) => return Err(problem),
+        if let Some(times) = options.turnover {
+            return turnover::run(&mut self.cluster, options, times).await;
         }
-        let acknowledged = writers.acknowledged();
-        writers.stop_and_check(&clients).await?;
-        println!(
-            "{acknowledged} writes were acknowledged, and every item is there as it should be"
-        );
+        let nodes = Nodes::of(&self.cluster);
+        let documents = Settings {
+            clients: options.writers,
+            items: options.items,
+            item_bytes: ITEM_BYTES,
+            ..Settings::new(Workload::Documents, options.seed)
+        };
+        let mut running = Running::start(&nodes, &[documents]).await?;
+        let (pid, progress, mut memory) = (self.cluster.pid(0)?, running.progress(), Vec::new());
+        tokio::select! {
+            disturbed = running.beside(self.disturb(options, &nodes, &progress)) => disturbed?,
+            Err(problem) = follow_memory(pid, &progress, &mut memory) => return Err(problem),
+        }
+        for mut application in running.stop().await? {
+            for node in 0..NODES {
+                application.verify(&nodes.starting_at(node)).await?;
+            }
+        }
+        let writes = progress.totals().writes;
+        println!("{writes} writes were acknowledged, and every item is there as it should be");
         self.judge(&memory)
     }
 
@@ -115,8 +146,8 @@ impl Soak {
     async fn disturb(
         &mut self,
         options: &Options,
-        clients: &[Client],
-        writers: &Writers,
+        nodes: &Nodes,
+        progress: &Progress,
     ) -> Result<()> {
         println!("   s    writes  node  disk MiB  log MiB  memory MiB  open files");
         self.warm_up(options.disk_mib).await?;
@@ -124,11 +155,11 @@ impl Soak {
         let mut turn = 0;
         while Instant::now() < end {
             let node = turn % NODES;
-            self.look(writers)?;
-            pass_a_table(clients, turn).await?;
-            self.look(writers)?;
+            self.look(progress)?;
+            pass_a_table(&nodes.starting_at(node), turn as u64).await?;
+            self.look(progress)?;
             self.pause(node, Duration::from_secs(options.pause_seconds)).await?;
-            self.look(writers)?;
+            self.look(progress)?;
             self.restart(1 + turn % (NODES - 1)).await?;
             turn += 1;
         }
@@ -148,13 +179,13 @@ impl Soak {
     }
 
     /// Measures every node and prints a row for each.
-    fn look(&mut self, writers: &Writers) -> Result<()> {
+    fn look(&mut self, progress: &Progress) -> Result<()> {
         for number in 0..NODES {
             let vitals = Vitals::read(self.cluster.pid(number)?, &self.cluster.volume(number))?;
             println!(
                 "{:>4} {:>9} {:>5} {:>9} {:>8} {:>11} {:>11}",
                 self.began.elapsed().as_secs(),
-                writers.acknowledged(),
+                progress.totals().writes,
                 number,
                 vitals.disk_mib,
                 vitals.log_mib,
@@ -176,7 +207,7 @@ impl Soak {
         self.cluster.signal(node, "STOP")?;
         sleep(time).await;
         self.cluster.signal(node, "CONT")?;
-        let caught_up = self.caught_up().await?;
+        let caught_up = caught_up(&self.cluster).await?;
         println!("     node {node} was paused for {time:?} and caught up in {caught_up:.1?}");
         Ok(())
     }
@@ -189,23 +220,7 @@ impl Soak {
         let took = start.elapsed();
         println!("     node {node} was ready {took:.1?} after its start");
         self.starts.push(took);
-        self.caught_up().await.map(|_| ())
-    }
-
-    /// Waits until every group has all its members caught up, and tells how long that took.
-    async fn caught_up(&self) -> Result<Duration> {
-        let start = Instant::now();
-        let mut last = Value::Null;
-        while start.elapsed() < LIMIT {
-            if let Ok(state) = self.cluster.admin(0).admin(Method::GET, "/v1/cluster").await {
-                if state.get("underReplicatedGroups") == Some(&json!(0)) {
-                    return Ok(start.elapsed());
-                }
-                last = state;
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-        bail!("followers do not catch up: {last}")
+        caught_up(&self.cluster).await.map(|_| ())
     }
 
     /// Fails if anything grew until the end. `memory` is that of node 0.
@@ -249,55 +264,46 @@ impl Soak {
 /// Adds samples of the process `pid` to `samples`, and ends only if the process is gone.
 async fn follow_memory(
     pid: u32,
-    writers: &Writers,
+    progress: &Progress,
     samples: &mut Vec<Sample>,
 ) -> Result<Infallible> {
     loop {
-        samples.push(Sample { writes: writers.acknowledged(), allocated_mib: allocated_mib(pid)? });
+        samples
+            .push(Sample { writes: progress.totals().writes, allocated_mib: allocated_mib(pid)? });
         sleep(SAMPLE_EVERY).await;
     }
 }
 
-async fn create(clients: &[Client], table: &str) -> Result<()> {
-    let definition = json!({
-        "TableName": table,
-        "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
-        "AttributeDefinitions": [{"AttributeName": "pk", "AttributeType": "S"}],
-        "BillingMode": "PAY_PER_REQUEST",
-    });
-    let client = clients.first().context("no nodes")?;
-    client.call_until_ok("CreateTable", &definition, LIMIT).await?;
-    let request = json!({"TableName": table});
+/// Waits until every group has all its members caught up, and tells how long that took.
+async fn caught_up(cluster: &NodeProcesses) -> Result<Duration> {
     let start = Instant::now();
-    while start.elapsed() < LIMIT {
-        let answer = client.call_until_ok("DescribeTable", &request, LIMIT).await?;
-        if answer.pointer("/Table/TableStatus") == Some(&json!("ACTIVE")) {
-            return Ok(());
-        }
-        sleep(Duration::from_millis(50)).await;
+    while let Err(problem) = check_replicas(cluster).await {
+        ensure!(start.elapsed() < LIMIT, "followers do not catch up: {problem}");
+        sleep(Duration::from_millis(100)).await;
     }
-    bail!("{table} does not become ACTIVE")
+    Ok(start.elapsed())
+}
+
+/// Fails unless every group has all its members caught up.
+async fn check_replicas(cluster: &NodeProcesses) -> Result<()> {
+    let state = cluster.admin(0).admin(Method::GET, "/v1/cluster").await?;
+    ensure!(state.get("underReplicatedGroups") == Some(&json!(0)), "{state}");
+    Ok(())
 }
 
 /// Makes a table, fills it and deletes it.
-async fn pass_a_table(clients: &[Client], turn: usize) -> Result<()> {
-    let table = format!("passing-{turn}");
-    create(clients, &table).await?;
-    let client = clients.get(turn % clients.len()).context("no nodes")?;
-    for first in (0..PASSING_ITEMS).step_by(BATCH) {
-        let puts: Vec<_> = (first..first + BATCH)
-            .map(|at| {
-                let mut item = key(at);
-                if let Some(item) = item.as_object_mut() {
-                    item.insert("padding".to_owned(), json!({"S": padding(at as u64)}));
-                }
-                json!({"PutRequest": {"Item": item}})
-            })
-            .collect();
-        let request = json!({"RequestItems": {table.as_str(): puts}});
-        client.call_until_ok("BatchWriteItem", &request, LIMIT).await?;
+async fn pass_a_table(nodes: &Nodes, seed: u64) -> Result<()> {
+    let series = Settings::new(Workload::Series, seed);
+    // So many items fit into the first table of the series.
+    let items = usize::try_from(3 * PASSING_ITEMS)?;
+    let settings = Settings { clients: 1, items, item_bytes: ITEM_BYTES, ..series };
+    let mut application = Application::create(&settings, nodes).await?;
+    let start = Instant::now();
+    while application.totals().writes < PASSING_ITEMS {
+        ensure!(start.elapsed() < LIMIT, "a new table takes no writes");
+        for client in &mut application.clients {
+            client.step(nodes).await?;
+        }
     }
-    let request = json!({"TableName": table});
-    client.call_until_ok("DeleteTable", &request, LIMIT).await?;
-    Ok(())
+    Ok(application.delete_tables(nodes).await?)
 }

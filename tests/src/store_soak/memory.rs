@@ -10,7 +10,7 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// The writes of two memtables of items: 16 MiB hold some 15,000 items of the writers.
+/// The writes of two memtables of items: 16 MiB hold some 15,000 items of 1 KB.
 const STRETCH_WRITES_MIN: u64 = 32_000;
 
 /// The most that a write adds to what fills slowly: some 100 bytes each to the block cache and the remembered requests, and 300

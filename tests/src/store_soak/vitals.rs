@@ -56,8 +56,11 @@ fn status_mib(pid: u32, label: &str) -> Result<u64> {
     Ok(kib >> 10)
 }
 
-/// The space that files take on the disk, which may be less than their length.
-fn size_mib(folder: &Path) -> Result<u64> {
+/// The space that the files below `folder` take on the disk, which may be less than their length.
+///
+/// # Errors
+/// If the folder is gone.
+pub fn size_mib(folder: &Path) -> Result<u64> {
     let output = Command::new("du")
         .args(["--summarize", "--block-size=1M"])
         .arg(folder)

@@ -75,6 +75,8 @@ enum Subject {
     Access,
     /// The cost of contributor insights.
     Insights,
+    /// Each application workload on three nodes, with every answer checked.
+    Workloads,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
     /// Percentiles at a fixed rate, through a backup and a split.
@@ -96,7 +98,7 @@ enum Subject {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let has_rows = matches!(options.subject, None | Some(Subject::Etcd));
+    let has_rows = matches!(options.subject, None | Some(Subject::Etcd | Subject::Workloads));
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     let is_etcd = matches!(options.subject, Some(Subject::Etcd));
     ensure!(is_etcd || options.floor.is_none(), "only the subject etcd takes --floor");
@@ -127,6 +129,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
+        (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => {
             bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])
