@@ -191,14 +191,7 @@ impl Engine for LsmEngine {
     }
 
     fn compaction_size_bytes(&self) -> u64 {
-        let view = self.core.view();
-        let of_thread = |keyspaces: &&[Keyspace]| {
-            let trees = keyspaces.iter().map(|keyspace| &**view.tables.of(*keyspace));
-            plan::reserve_bytes(trees, self.trees.disk.file_bytes)
-        };
-        // A flush runs beside the compactions.
-        let threads = compact::keyspaces_of_threads(self.core.compaction_threads);
-        threads.iter().map(of_thread).sum::<u64>() + view.unflushed_size_bytes()
+        compact::reserve_bytes(&self.core, self.trees.disk.file_bytes)
     }
 
     fn size_bytes(&self) -> Option<u64> {

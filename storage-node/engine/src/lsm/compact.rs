@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use lsm_tree::Table;
 use tokio::time::Instant;
 
 use super::compactor::Compactor;
+use super::plan;
 use super::state::{Core, Urgency, Work};
 use super::trees::Trees;
 use crate::{Keyspace, shrink_removed};
@@ -26,6 +28,19 @@ pub(super) fn keyspaces_of_threads(threads: u32) -> &'static [&'static [Keyspace
     }
 }
 
+/// Returns the disk space that the next flush and the next compactions need, beside what running compactions have taken already.
+pub(super) fn reserve_bytes(core: &Core, file_bytes: u64) -> u64 {
+    let view = core.view();
+    let of_thread = |keyspaces: &&[Keyspace]| {
+        let trees = keyspaces.iter().map(|keyspace| &**view.tables.of(*keyspace));
+        let taken =
+            keyspaces.iter().map(|keyspace| core.compacting_bytes.of(*keyspace).load(Relaxed));
+        plan::reserve_bytes(trees, file_bytes).saturating_sub(taken.sum())
+    };
+    let threads = keyspaces_of_threads(core.compaction_threads);
+    threads.iter().map(of_thread).sum::<u64>() + view.unflushed_size_bytes()
+}
+
 pub(super) fn run(core: &Arc<Core>, trees: &Trees, keyspaces: &[Keyspace]) {
     let mut compactors: Vec<_> =
         keyspaces.iter().map(|keyspace| Compactor::new(core, trees, *keyspace)).collect();
@@ -34,7 +49,6 @@ pub(super) fn run(core: &Arc<Core>, trees: &Trees, keyspaces: &[Keyspace]) {
         has_worked = false;
         for compactor in &mut compactors {
             has_worked |= compactor.step(Instant::now());
-            free_tables(core);
         }
     }
 }

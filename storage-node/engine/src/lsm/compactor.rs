@@ -3,11 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use lsm_tree::Table;
 use tokio::time::Instant;
 
+use super::compact::{free_tables, reserve_bytes};
 use super::garbage::{self, Garbage, Wasteful};
 use super::merge::Merge;
 use super::output::Output;
@@ -101,7 +103,7 @@ impl<'a> Compactor<'a> {
         }
     }
 
-    /// Takes one step of a compaction. Returns whether the tree has changed.
+    /// Takes one step of a compaction, and removes the files that it has replaced. Returns whether the tree has changed.
     pub(super) fn step(&mut self, now: Instant) -> bool {
         let keyspace = self.keyspace;
         if let Err(problem) = self.survey(now)
@@ -109,20 +111,30 @@ impl<'a> Compactor<'a> {
         {
             tracing::warn!(%problem, ?keyspace, "cannot estimate the space of deleted rows");
         }
-        self.compact(now).unwrap_or_else(|problem| {
+        let has_changed = self.compact(now).unwrap_or_else(|problem| {
             // This loses nothing. Most likely the output does not fit on the disk.
             if self.core.check().is_ok() {
                 tracing::warn!(%problem, ?keyspace, "a compaction failed; will retry");
             }
             self.stall(now);
             false
-        })
+        });
+        free_tables(self.core);
+        let copied_bytes = self.running.iter().map(Merge::growth_bytes).sum();
+        self.core.compacting_bytes.of(keyspace).store(copied_bytes, Relaxed);
+        has_changed
     }
 
     /// Begins a reclaim, unless one is running.
     pub(super) fn begin_reclaim(&mut self) {
         let before_id = self.trees.table_ids.of(self.keyspace).get();
         self.reclaim.get_or_insert(Reclaim { level: 0, before_id });
+    }
+
+    /// Returns the time of the last estimate of the garbage.
+    #[cfg(test)]
+    pub(super) fn surveyed_at(&self) -> Option<Instant> {
+        self.surveyed.map(|(_, at)| at)
     }
 
     /// Begins to remove tombstones and garbage, if the tree has enough of either.
@@ -169,12 +181,16 @@ impl<'a> Compactor<'a> {
         now: Instant,
     ) -> Result<Option<Garbage>, EngineError> {
         let every = if contents.is_short { SURVEY_EVERY_IF_SHORT } else { SURVEY_EVERY };
-        let view = self.core.view();
+        if self.surveyed.is_some_and(|(seen, at)| seen == contents || now < at + every) {
+            return Ok(None);
+        }
+        let (view, disk) = (self.core.view(), &self.trees.disk);
         let tree_bytes = view.tables.of(self.keyspace).size_bytes();
+        let spare_bytes =
+            (disk.free_bytes)().saturating_sub(reserve_bytes(self.core, disk.file_bytes));
         let tolerated_bytes =
-            tolerated_bytes(tree_bytes, self.trees.disk.file_bytes, contents.is_short);
-        let is_due = self.surveyed.is_none_or(|(seen, at)| seen != contents && now >= at + every);
-        if !is_due || tree_bytes <= tolerated_bytes {
+            tolerated_bytes(tree_bytes, disk.file_bytes, contents.is_short, spare_bytes);
+        if tree_bytes <= tolerated_bytes {
             return Ok(None);
         }
         self.surveyed = Some((contents, now));
@@ -274,6 +290,11 @@ impl Stall {
 }
 
 /// Returns the garbage that a tree may keep. A reclaim can rewrite the whole tree, so it must free a share of it.
-fn tolerated_bytes(tree_bytes: u64, file_bytes: u64, is_short: bool) -> u64 {
-    if is_short { tree_bytes.max(file_bytes) / 64 } else { (tree_bytes / 3).max(file_bytes / 8) }
+///
+/// That share falls with `spare_bytes`, the free space beyond the engine's reserve. So a reclaim begins before garbage stops writes.
+fn tolerated_bytes(tree_bytes: u64, file_bytes: u64, is_short: bool, spare_bytes: u64) -> u64 {
+    if is_short {
+        return tree_bytes.max(file_bytes) / 64;
+    }
+    (spare_bytes / 2).clamp(tree_bytes / 8, tree_bytes / 3).max(file_bytes / 8)
 }

@@ -9,7 +9,7 @@ use std::iter::Peekable;
 use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, Table};
 
-use super::levels::{Edit, LAST, Target};
+use super::levels::{Edit, LAST, Target, size_bytes};
 use super::output::Output;
 use super::plan::{Plan, slice};
 use super::tables::{File, Tables};
@@ -25,6 +25,9 @@ pub(super) struct Merge {
     inputs: BTreeSet<u64>,
     /// The tables to which earlier steps have copied rows of the inputs.
     copies: BTreeSet<u64>,
+    /// The sizes of the tables that its steps have added to the lower level, and removed from it.
+    added_bytes: u64,
+    removed_bytes: u64,
     /// The rows of the plan's tables that no step has taken yet.
     rows: Peekable<Merger<Rows<'static>>>,
 }
@@ -37,13 +40,19 @@ impl Merge {
                 (ids(runs.iter().flatten()), runs.iter().cloned().map(scan).collect())
             }
         };
-        Self { plan, inputs, copies: BTreeSet::new(), rows: Merger::new(rows).peekable() }
+        let rows = Merger::new(rows).peekable();
+        Self { plan, inputs, copies: BTreeSet::new(), added_bytes: 0, removed_bytes: 0, rows }
     }
 
     /// Whether all inputs and copies are still in the tree. A dropped range can take some away between two steps.
     pub(super) fn is_pending(&self, tables: &Tables) -> bool {
         let is_own = |id: &u64| self.inputs.contains(id) || self.copies.contains(id);
         tables.iter().map(Table::id).filter(is_own).count() == self.inputs.len() + self.copies.len()
+    }
+
+    /// Returns how much the steps so far have enlarged the tree. The last step frees the inputs, which are at least about as large.
+    pub(super) fn growth_bytes(&self) -> u64 {
+        self.added_bytes.saturating_sub(self.removed_bytes)
     }
 
     /// Returns the level of the inputs.
@@ -106,6 +115,8 @@ impl Merge {
             std::iter::once(Ok(first)).chain(std::iter::from_fn(|| self.rows.next_if(is_in_step)));
         let rows = Merger::<Rows<'_>>::new(vec![Box::new(upper), scan(lower.to_vec())]);
         let added = write(rows, output, |row| Ok(level == LAST && row.is_tombstone()))?;
+        self.added_bytes += added.iter().map(|table| table.metadata.file_size).sum::<u64>();
+        self.removed_bytes += size_bytes(lower);
         let mut removed = ids(lower);
         self.copies.retain(|id| !removed.contains(id));
         self.copies.extend(added.iter().map(Table::id));

@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use lsm_tree::config::BloomConstructionPolicy::{BitsPerKey, FalsePositiveRate};
@@ -46,6 +47,8 @@ struct OpenTable {
     writer: Writer,
     /// A second handle of the writer's file.
     file: File,
+    /// The length of the file at the last look, and at the last sync.
+    length_bytes: u64,
     synced_bytes: u64,
 }
 
@@ -140,7 +143,8 @@ impl<'a> Output<'a> {
         } else {
             writer.use_bloom_policy(FalsePositiveRate(0.0001)).use_data_block_restart_interval(10)
         };
-        Ok(OpenTable { writer, file: File::open(path).map_err(io_error)?, synced_bytes: 0 })
+        let file = File::open(path).map_err(io_error)?;
+        Ok(OpenTable { writer, file, length_bytes: 0, synced_bytes: 0 })
     }
 
     fn end_table(&mut self) -> Result<(), EngineError> {
@@ -154,6 +158,10 @@ impl<'a> Output<'a> {
     fn sync(&mut self) -> Result<usize, EngineError> {
         let Some(open) = &mut self.open else { return Ok(0) };
         let length = open.file.metadata().map_err(io_error)?.len();
+        let added = length - std::mem::replace(&mut open.length_bytes, length);
+        if matches!(self.work, Work::Compaction) {
+            self.core.compacting_bytes.of(self.keyspace).fetch_add(added, Relaxed);
+        }
         let mut grown = length - open.synced_bytes;
         if length >= self.trees.disk.file_bytes {
             self.end_table()?;

@@ -2,7 +2,9 @@
 //!
 //! A file has 128 KiB instead of 64 MiB. `STATOR_ENGINE_SEEDS` runs more histories.
 
+mod applications;
 mod rig;
+mod years;
 
 use std::ops::Range;
 
@@ -15,6 +17,11 @@ use super::cut;
 use crate::each::Each;
 use crate::fixtures::key;
 use crate::{Engine as _, Keyspace};
+
+fn seeds() -> impl Iterator<Item = u64> {
+    let seeds = std::env::var("STATOR_ENGINE_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
+    (0..seeds).inspect(|seed| println!("seed {seed}"))
+}
 
 /// Returns the numbers in the order of their hashes, so that every flush overlaps all tables, as with partition keys.
 fn shuffled(numbers: Range<u64>) -> Vec<u64> {
@@ -91,7 +98,9 @@ fn a_tree_that_release_0_4_left_with_too_many_runs_opens_and_is_repaired() {
     let tree = open_with_lsm_tree(rig.path());
     for number in 1..=259 {
         let rows = [key(1, 0), key(1, number)].map(|key| {
-            rig.expected.insert(key.clone(), number.to_be_bytes().to_vec().into());
+            rig.expected
+                .of_mut(Keyspace::Items)
+                .insert(key.clone(), number.to_be_bytes().to_vec().into());
             Ok(InternalValue::from_components(key, number.to_be_bytes(), number, ValueType::Value))
         });
         let (tables, _) = tree.flush_to_tables(rows.into_iter()).unwrap().unwrap();
@@ -115,7 +124,7 @@ fn a_table_that_is_dropped_within_a_merge_keeps_its_deleted_rows_hidden() {
         (0..8).for_each(|number| node.lay(6, [(3, number, 100_000)]));
         node.lay(5, [(2, 1, 20_000)]);
         node.lay(0, [(1, 1, 0), (2, 1, 100)]);
-        node.compactor.begin_reclaim();
+        node.begin_reclaim();
         // This copies the tombstone into a file of its own, which the drop removes.
         assert!(node.step());
         node.drop_table(1);
@@ -130,7 +139,7 @@ fn the_copy_of_a_dropped_row_does_not_outlive_an_older_tombstone() {
         node.lay(6, [(3, 0, 20_000)]);
         node.lay(0, [(1, 1, 0), (3, 1, 100)]);
         node.lay(0, [(1, 1, 100)]);
-        node.compactor.begin_reclaim();
+        node.begin_reclaim();
         assert!(node.step());
         node.drop_table(1);
         node.settle();
@@ -142,13 +151,42 @@ fn level_0_does_not_wait_for_a_merge_with_the_whole_last_level() {
     Rig::new().run(|node| {
         (0..60).for_each(|file| node.lay(6, [(1, 2 * file, 100), (1, 2 * file + 1, 100_000)]));
         node.lay(5, (0..60).map(|file| (1, 2 * file, 0)));
-        node.compactor.begin_reclaim();
+        node.begin_reclaim();
         for _ in 0..50 {
             assert!(node.step());
             node.lay(0, [(2, 0, 100)]);
             assert!(node.level_0_runs() <= 10);
         }
         node.settle();
+    });
+}
+
+#[test]
+fn a_merge_that_uses_its_reserve_does_not_make_the_disk_short() {
+    Rig::new().run(|node| {
+        // Each row fills a block, so no compression shrinks the output.
+        (0..5).for_each(|file| node.lay(6, (0..24).map(|row| (1, 48 * file + 2 * row, 5_000))));
+        (0..4).for_each(|run| node.lay(0, (0..24).map(|row| (1, 10 * row + 2 * run + 1, 5_000))));
+        let before = node.used_bytes() + node.engine.compaction_size_bytes();
+        node.take_demand_bytes();
+        node.pass_seconds(0);
+        assert_eq!(node.level_0_runs(), 0);
+        let during = node.take_demand_bytes();
+        assert!(during <= before + FILE_BYTES / 2, "from {before} to {during} bytes");
+    });
+}
+
+#[test]
+fn deleted_rows_make_way_for_new_ones_before_the_disk_is_short() {
+    // The items take 20 files. A quarter is deleted, which a tree on a larger disk would keep, and as much is added.
+    Rig::with_capacity(29 * FILE_BYTES).run(|node| {
+        (0..20).for_each(|file| node.lay(6, (0..26).map(|row| (1, 26 * file + row, 5_000))));
+        (0..130).for_each(|number| node.delete(1, 4 * number));
+        node.settle();
+        for number in 0..130 {
+            node.put(2, number, 5_000);
+            assert!(!node.is_short(), "{} bytes in use", node.used_bytes());
+        }
     });
 }
 
@@ -197,9 +235,5 @@ fn history(seed: u64) {
 
 #[test]
 fn disk_use_stays_bounded_through_full_disks_restarts_and_rollbacks() {
-    let seeds = std::env::var("STATOR_ENGINE_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
-        println!("seed {seed}");
-        history(seed);
-    }
+    seeds().for_each(history);
 }

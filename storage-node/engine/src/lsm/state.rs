@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -26,6 +27,8 @@ const INGESTING_FOR: Duration = Duration::from_secs(5);
 pub(super) struct Core {
     pub(super) budget: Budget,
     pub(super) compaction_threads: u32,
+    /// The disk space that the running compactions of each tree have taken, and give back at their ends.
+    pub(super) compacting_bytes: Each<AtomicU64>,
     /// Replaced only under `state`.
     view: RwLock<Arc<View>>,
     /// A writer holds this until its batch is in the memtable.
@@ -101,6 +104,7 @@ impl Core {
         Self {
             budget: options.budget.clone(),
             compaction_threads: options.compaction_threads,
+            compacting_bytes: Each::default(),
             view: RwLock::default(),
             state: Mutex::new(state),
             changed: Condvar::new(),

@@ -31,27 +31,38 @@ use crate::{Direction, Engine as _, EngineOptions, Keyspace, WriteBatch};
 
 pub(super) const FILE_BYTES: u64 = 128 << 10;
 
+/// A key with the size of its new value, or with `None` for a deletion.
+pub(super) type Row = (Keyspace, Vec<u8>, Option<usize>);
+
 /// A volume, which outlives its engines.
 pub(super) struct Rig {
     directory: TempDir,
-    pub(super) expected: BTreeMap<Vec<u8>, Bytes>,
+    pub(super) expected: Each<BTreeMap<Vec<u8>, Bytes>>,
     /// The size of the disk, and the most of it that was in use since the last reset.
     capacity: Arc<AtomicU64>,
     peak: Arc<AtomicU64>,
+    /// The most of the disk that was in use in any step, until a test resets this.
+    pub(super) highest_bytes: u64,
+    /// The highest sum of disk use and reserve, also within steps. A node refuses writes while that exceeds its disk.
+    demand: Arc<AtomicU64>,
     random: StdRng,
     noise: Bytes,
 }
 
-/// A running engine. It uses only the keyspace of items.
+/// A running engine with one thread for compactions. Methods that name no keyspace use that of the items.
 pub(super) struct Node<'a> {
     rig: &'a mut Rig,
     pub(super) engine: &'a LsmEngine,
-    pub(super) compactor: Compactor<'a>,
+    compactors: Each<Compactor<'a>>,
     now: Instant,
 }
 
 fn used_bytes(directory: &Path) -> u64 {
-    let files = fs::read_dir(directory.join("trees/items/tables")).unwrap();
+    Keyspace::ALL.into_iter().map(|keyspace| tree_bytes(directory, keyspace)).sum()
+}
+
+fn tree_bytes(directory: &Path, keyspace: Keyspace) -> u64 {
+    let files = fs::read_dir(cut::folder(&cut::root(directory), keyspace).join("tables")).unwrap();
     files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
 }
 
@@ -77,12 +88,21 @@ impl Rig {
         let capacity = Arc::new(AtomicU64::new(u64::MAX));
         Self {
             directory,
-            expected: BTreeMap::new(),
+            expected: Each::default(),
             capacity,
             peak: Arc::default(),
+            highest_bytes: 0,
+            demand: Arc::default(),
             random,
             noise: noise.into(),
         }
+    }
+
+    /// Returns an empty volume on a disk that has `bytes` for the engine.
+    pub(super) fn with_capacity(bytes: u64) -> Self {
+        let rig = Self::new();
+        rig.capacity.store(bytes, Relaxed);
+        rig
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -93,19 +113,22 @@ impl Rig {
     pub(super) fn run(&mut self, work: impl FnOnce(&mut Node<'_>)) {
         let (path, capacity, peak) =
             (self.path().to_owned(), self.capacity.clone(), self.peak.clone());
+        let options = EngineOptions::default();
+        let core = Arc::new(Core::new(&options));
+        let (watched, demand) = (Arc::clone(&core), self.demand.clone());
         let free_bytes = Arc::new(move || {
             let used = used_bytes(&path);
+            demand.fetch_max(used + compact::reserve_bytes(&watched, FILE_BYTES), Relaxed);
             peak.fetch_max(used, Relaxed);
             capacity.load(Relaxed).saturating_sub(used)
         });
-        let options = EngineOptions::default();
-        let core = Arc::new(Core::new(&options));
         let trees =
             Trees::open(self.path(), &options, Disk { file_bytes: FILE_BYTES, free_bytes }, &core);
         let mut engine = LsmEngine { core, trees: Arc::new(trees.unwrap()), threads: Vec::new() };
         engine.spawn("flush", flush::run).unwrap();
-        let compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
-        let mut node = Node { rig: self, engine: &engine, compactor, now: Instant::now() };
+        let compactors =
+            Each::new(|keyspace| Compactor::new(&engine.core, &engine.trees, keyspace));
+        let mut node = Node { rig: self, engine: &engine, compactors, now: Instant::now() };
         node.compare();
         work(&mut node);
         engine.persist().unwrap();
@@ -120,9 +143,8 @@ impl Rig {
             tree.compact(Arc::new(strategy), 1 << 61).unwrap();
         }
         let rows = tree.iter(SeqNo::MAX, None).map(|row| row.into_inner().unwrap());
-        assert!(
-            rows.map(|(key, value)| (key.to_vec(), Bytes::from(value))).eq(self.expected.clone())
-        );
+        let rows = rows.map(|(key, value)| (key.to_vec(), Bytes::from(value)));
+        assert!(rows.eq(self.expected.of(Keyspace::Items).clone()));
         let mut versions = Each::default();
         *versions.of_mut(Keyspace::Items) = tree.current_version().id();
         cut::record(&cut::root(self.path()), &versions).unwrap();
@@ -131,19 +153,15 @@ impl Rig {
 
 impl Node<'_> {
     pub(super) fn put(&mut self, table: u8, number: u64, size_bytes: usize) {
-        let start = self.rig.random.random_range(0..self.rig.noise.len() - size_bytes);
-        let value = self.rig.noise.slice(start..start + size_bytes);
-        let mut batch = WriteBatch::new();
-        batch.put(Keyspace::Items, key(table, number), value.clone());
-        self.rig.expected.insert(key(table, number), value);
-        self.write(batch);
+        self.write([(Keyspace::Items, key(table, number), Some(size_bytes))]);
     }
 
     pub(super) fn delete(&mut self, table: u8, number: u64) {
-        let mut batch = WriteBatch::new();
-        batch.delete(Keyspace::Items, key(table, number));
-        self.rig.expected.remove(&key(table, number));
-        self.write(batch);
+        self.write([(Keyspace::Items, key(table, number), None)]);
+    }
+
+    pub(super) fn begin_reclaim(&mut self) {
+        self.compactors.of_mut(Keyspace::Items).begin_reclaim();
     }
 
     /// Adds one table to a level, as earlier compactions may have left it. A row of size zero is a tombstone.
@@ -155,10 +173,10 @@ impl Node<'_> {
         for (table, number, size_bytes) in rows {
             let (key, value) = (key(table, number), self.rig.noise.slice(..size_bytes));
             let kind = if size_bytes == 0 {
-                self.rig.expected.remove(&key);
+                self.rig.expected.of_mut(Keyspace::Items).remove(&key);
                 ValueType::Tombstone
             } else {
-                self.rig.expected.insert(key.clone(), value.clone());
+                self.rig.expected.of_mut(Keyspace::Items).insert(key.clone(), value.clone());
                 ValueType::Value
             };
             output.write(InternalValue::from_components(key, value, sequence, kind)).unwrap();
@@ -171,16 +189,28 @@ impl Node<'_> {
     pub(super) fn drop_table(&mut self, table: u8) {
         let (lower, upper) = (Included(&[table][..]), Excluded(&[table + 1][..]));
         self.engine.drop_files(Keyspace::Items, lower, upper).unwrap();
-        let mut batch = WriteBatch::new();
-        for row in self.engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
-            batch.delete(Keyspace::Items, row.unwrap().0);
-        }
-        self.rig.expected.retain(|key, _| key[0] != table);
-        self.write(batch);
+        let rows = self.engine.scan(Keyspace::Items, lower, upper, Direction::Forward);
+        let rows: Vec<_> =
+            rows.map(|row| (Keyspace::Items, row.unwrap().0.to_vec(), None)).collect();
+        self.rig.expected.of_mut(Keyspace::Items).retain(|key, _| key[0] != table);
+        self.write(rows);
     }
 
-    /// Flushes a full memtable, and then compacts for a few steps only. So flushes and restarts fall within compactions.
-    fn write(&mut self, batch: WriteBatch) {
+    /// Writes a batch. Flushes a full memtable, and then compacts for a few steps only. So flushes and restarts fall within compactions.
+    pub(super) fn write(&mut self, rows: impl IntoIterator<Item = Row>) {
+        let mut batch = WriteBatch::new();
+        for (keyspace, key, size_bytes) in rows {
+            let Rig { expected, random, noise, .. } = &mut *self.rig;
+            if let Some(size_bytes) = size_bytes {
+                let start = random.random_range(0..noise.len() - size_bytes);
+                let value = noise.slice(start..start + size_bytes);
+                batch.put(keyspace, key.clone(), value.clone());
+                expected.of_mut(keyspace).insert(key, value);
+            } else {
+                expected.of_mut(keyspace).remove(&key);
+                batch.delete(keyspace, key);
+            }
+        }
         self.engine.write(batch).unwrap();
         if self.engine.core.view().unflushed_size_bytes() > FILE_BYTES / 2 {
             self.engine.persist().unwrap();
@@ -191,19 +221,25 @@ impl Node<'_> {
         }
     }
 
-    /// Takes a step, and checks that it stays within the reserve that the engine has asked for.
+    /// Takes a step of each tree, and checks that they stay within the reserve that the engine has asked for.
     pub(super) fn step(&mut self) -> bool {
         let allowed = self.used_bytes() + self.engine.compaction_size_bytes() + FILE_BYTES / 2;
+        self.rig.peak.store(0, Relaxed);
         let free_bytes = (self.engine.trees.disk.free_bytes)();
         self.engine
             .set_short_of_room(free_bytes < self.engine.compaction_size_bytes() + 2 * FILE_BYTES);
-        self.rig.peak.store(0, Relaxed);
-        let has_worked = self.compactor.step(self.now);
-        assert!(
-            self.rig.peak.load(Relaxed).max(self.used_bytes()) <= allowed,
-            "beyond the reserve"
-        );
-        compact::free_tables(&self.engine.core);
+        let mut has_worked = false;
+        for keyspace in Keyspace::ALL {
+            // A step lists all files, which is slow, and most tests have only items.
+            let is_unused = self.engine.trees.table_ids.of(keyspace).get() == 0;
+            if !is_unused && self.compactors.of_mut(keyspace).step(self.now) {
+                has_worked = true;
+                self.rig.peak.fetch_max(self.used_bytes(), Relaxed);
+            }
+        }
+        let peak = self.rig.peak.load(Relaxed);
+        assert!(peak <= allowed, "beyond the reserve");
+        self.rig.highest_bytes = self.rig.highest_bytes.max(peak);
         has_worked
     }
 
@@ -212,25 +248,46 @@ impl Node<'_> {
         assert!((0..2_000).any(|_| !self.step()), "compactions do not end");
     }
 
-    /// Lets five minutes pass. Then the disk use must be within its bound, and the engine must be idle.
+    /// Lets five minutes pass. Then each tree must be within its bound, and the engine must stay idle for a day.
     pub(super) fn settle(&mut self) {
         (0..5).for_each(|_| self.pass_seconds(60));
-        let live: usize =
-            self.rig.expected.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let used = self.used_bytes();
-        assert!(used <= 2 * live as u64 + FILE_BYTES / 4, "{used} bytes for {live}");
-        let files = self.engine.files().len() as u64;
-        assert!(files <= 40 + 8 * used / FILE_BYTES, "{files} files for {used} bytes");
-        let written = self.engine.trees.table_ids.of(Keyspace::Items).get();
+        for keyspace in Keyspace::ALL {
+            let rows = self.rig.expected.of(keyspace);
+            let live: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+            let used = tree_bytes(self.rig.path(), keyspace);
+            assert!(
+                used <= 2 * live as u64 + FILE_BYTES / 4,
+                "{keyspace:?}: {used} bytes for {live}"
+            );
+            let files = self.engine.core.view().tables.of(keyspace).iter().count() as u64;
+            assert!(
+                files <= 40 + 8 * used / FILE_BYTES,
+                "{keyspace:?}: {files} files for {used} bytes"
+            );
+        }
+        let before = self.work();
         self.now += Duration::from_secs(86_400);
         assert!(!self.step(), "an idle engine compacts");
-        assert_eq!(self.engine.trees.table_ids.of(Keyspace::Items).get(), written);
+        assert_eq!(self.work(), before, "an idle engine writes or reads its tables");
+    }
+
+    /// Returns what changes when a tree gets a file, also in a compaction that fails, or when its garbage is estimated.
+    fn work(&self) -> [(u64, Option<Instant>); 4] {
+        Keyspace::ALL.map(|keyspace| {
+            let next_id = self.engine.trees.table_ids.of(keyspace).get();
+            (next_id, self.compactors.of(keyspace).surveyed_at())
+        })
     }
 
     /// Resizes the disk, as other files on it would.
     pub(super) fn leave_free(&mut self, bytes: u64) {
         self.engine.persist().unwrap();
         self.rig.capacity.store(self.used_bytes() + bytes, Relaxed);
+    }
+
+    /// Returns the highest sum of disk use and reserve since the last call.
+    pub(super) fn take_demand_bytes(&self) -> u64 {
+        self.rig.demand.swap(0, Relaxed)
     }
 
     pub(super) fn is_short(&self) -> bool {
@@ -251,14 +308,14 @@ impl Node<'_> {
     }
 
     fn compare(&self) {
-        let rows = self.engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward);
-        let rows = rows.map(Result::unwrap).map(|(key, value)| (key.to_vec(), value));
-        assert!(rows.eq(self.rig.expected.clone()), "the engine differs from the oracle");
-        for (key, value) in &self.rig.expected {
-            assert!(
-                self.engine.get(Keyspace::Items, key).unwrap().as_ref() == Some(value),
-                "{key:?}"
-            );
+        for keyspace in Keyspace::ALL {
+            let expected = self.rig.expected.of(keyspace);
+            let rows = self.engine.scan(keyspace, Unbounded, Unbounded, Direction::Forward);
+            let rows = rows.map(Result::unwrap).map(|(key, value)| (key.to_vec(), value));
+            assert!(rows.eq(expected.clone()), "{keyspace:?} differs from the oracle");
+            for (key, value) in expected {
+                assert!(self.engine.get(keyspace, key).unwrap().as_ref() == Some(value), "{key:?}");
+            }
         }
     }
 }
