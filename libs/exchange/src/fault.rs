@@ -11,6 +11,7 @@ pub struct Fault {
     text: String,
     /// The option with which the same text would be read.
     pub remedy: Option<Remedy>,
+    hides_rows: bool,
 }
 
 /// An option that a fault calls for. A program can add what the option is called there.
@@ -45,7 +46,17 @@ pub enum FileError {
 
 impl Fault {
     pub(crate) fn new(text: impl Into<String>) -> Fault {
-        Fault { text: text.into(), remedy: None }
+        Fault { text: text.into(), remedy: None, hides_rows: false }
+    }
+
+    /// Whether the reader has also skipped text that may have further rows.
+    pub fn hides_rows(&self) -> bool {
+        self.hides_rows
+    }
+
+    pub(crate) fn hide_rows(&mut self) {
+        self.text += "; the rest of the line may have more items, and was not read";
+        self.hides_rows = true;
     }
 
     pub(crate) fn with_remedy(self, remedy: Remedy) -> Fault {
@@ -67,7 +78,12 @@ impl Fault {
             "One or more parameter values were invalid: ",
             "One or more parameter values are not valid. ",
         ];
-        let text = error.message.unwrap_or_default();
+        // The parser gives no message for text that is JSON, but not Unicode.
+        let Some(text) = error.message else {
+            return Fault::new(
+                r"a string has an invalid escape, such as half of a surrogate pair (\ud83d)",
+            );
+        };
         let text = BEGINNINGS.iter().find_map(|start| text.strip_prefix(start)).unwrap_or(&text);
         Fault::new(text)
     }

@@ -108,7 +108,15 @@ pub fn read<'s>(
         TextError::Unreadable(error) => FileError::Unreadable(error),
         other => FileError::Unsuitable(Fault::new(format!("the file {other}"))),
     })?;
-    let mut window = Window::new(Box::new(text));
+    rows_in(Window::new(Box::new(text)), keys, format, requests_for)
+}
+
+fn rows_in<'s>(
+    mut window: Window<'s>,
+    keys: &TableKeys,
+    format: Format,
+    requests_for: Option<String>,
+) -> Result<Rows<'s>, FileError> {
     if format == Format::Unknown && !detect::is_json(&mut window) {
         let fault = Fault::new("the format is not known, and the file does not begin like JSON");
         return Err(fault.with_remedy(Remedy::Format).into());
@@ -162,3 +170,6 @@ impl Iterator for Rows<'_> {
         failure.map(Err)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -49,7 +49,7 @@ impl TableKeys {
     }
 
     /// The type of an attribute that is part of some key.
-    pub(crate) fn type_of(&self, name: &str) -> Option<ScalarType> {
+    pub fn type_of(&self, name: &str) -> Option<ScalarType> {
         let mut definitions = self.attribute_definitions.iter();
         definitions
             .find(|definition| definition.attribute_name == name)

@@ -11,6 +11,9 @@ pub const ROW_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// What is read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
 
+/// How far the end of a line is searched. A file may be one line.
+pub(crate) const LINE_BYTES_MAX: usize = CHUNK_BYTES;
+
 /// The unused part of what was read, and where in the file it begins.
 pub(crate) struct Window<'s> {
     /// `None` after its end or failure.
@@ -26,6 +29,8 @@ pub(crate) struct Window<'s> {
     /// How much was searched for the ends of values that have none.
     bytes_wasted: u64,
     failure: Option<io::Error>,
+    /// The least size of the next read.
+    read_bytes: usize,
 }
 
 impl<'s> Window<'s> {
@@ -40,7 +45,14 @@ impl<'s> Window<'s> {
             is_after_return: false,
             bytes_wasted: 0,
             failure: None,
+            read_bytes: CHUNK_BYTES,
         }
+    }
+
+    /// Lets the first buffer end after so many bytes.
+    #[cfg(test)]
+    pub(crate) fn with_first_read(self, read_bytes: usize) -> Self {
+        Self { read_bytes, ..self }
     }
 
     /// What was read and not used yet.
@@ -93,7 +105,7 @@ impl<'s> Window<'s> {
         self.bytes.drain(..self.start);
         self.start = 0;
         let before = self.bytes.len();
-        let wanted = before.max(CHUNK_BYTES);
+        let wanted = before.max(std::mem::replace(&mut self.read_bytes, CHUNK_BYTES));
         self.bytes.reserve(wanted);
         let mut chunk = source.take(u64::try_from(wanted).unwrap_or(u64::MAX));
         match chunk.read_to_end(&mut self.bytes) {
@@ -105,6 +117,24 @@ impl<'s> Window<'s> {
             }
         }
         self.bytes.len() > before
+    }
+
+    /// Reads until the window has `count` bytes, or reaches to the end of the file.
+    pub(crate) fn fill(&mut self, count: usize) {
+        while self.rest().len() < count && self.read_more() {}
+    }
+
+    /// Reads until the window has the end of its first line, and returns that line without its end. Of a long line it returns only
+    /// [`LINE_BYTES_MAX`].
+    pub(crate) fn first_line(&mut self) -> &[u8] {
+        let length = loop {
+            let text = self.rest().get(..LINE_BYTES_MAX).unwrap_or_else(|| self.rest());
+            let (end, length) = (memchr2(b'\n', b'\r', text), text.len());
+            if end.is_some() || length == LINE_BYTES_MAX || !self.read_more() {
+                break end.unwrap_or(length);
+            }
+        };
+        self.rest().get(..length).unwrap_or_default()
     }
 
     /// Moves the beginning of the window.
@@ -147,6 +177,11 @@ impl<'s> Window<'s> {
 
     /// Moves to the next line.
     pub(crate) fn skip_line(&mut self) {
+        self.skip_line_with(|_| {});
+    }
+
+    /// Moves to the next line, and shows the skipped text to `see`, part by part.
+    pub(crate) fn skip_line_with(&mut self, mut see: impl FnMut(&[u8])) {
         loop {
             let rest = self.rest();
             let end = memchr2(b'\n', b'\r', rest);
@@ -155,6 +190,7 @@ impl<'s> Window<'s> {
                 Some(end) => rest.len() - end.len() + 1,
                 None => rest.len(),
             };
+            see(rest.get(..count).unwrap_or_default());
             self.advance(count);
             if end.is_some() || !self.read_more() {
                 return;

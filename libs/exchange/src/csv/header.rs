@@ -62,7 +62,7 @@ pub(super) fn find_layout(
     options: &CsvOptions,
     keys: &TableKeys,
 ) -> Result<Layout, Fault> {
-    while window.rest().len() < SAMPLE_BYTES && window.read_more() {}
+    window.fill(SAMPLE_BYTES);
     while window.rest().starts_with("\u{feff}".as_bytes()) {
         window.advance("\u{feff}".len());
     }

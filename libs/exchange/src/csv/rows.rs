@@ -73,7 +73,7 @@ impl<'s> CsvRows<'s> {
     /// Cuts the next record into cells, and returns its length.
     fn next_record(&mut self) -> Option<Result<usize, Fault>> {
         loop {
-            if self.window.rest().starts_with("\u{feff}".as_bytes()) {
+            while self.window.rest().starts_with("\u{feff}".as_bytes()) {
                 self.window.advance("\u{feff}".len());
                 self.marked_line = Some(self.window.line());
             }
@@ -256,6 +256,7 @@ impl RowReader for CsvRows<'_> {
             let line = self.window.line();
             let record = match self.next_record()? {
                 Err(fault) => {
+                    self.window.fill(SEARCHED_BYTES_MAX);
                     let record = self.bad_row(fault);
                     // The next line may be good, even if the value in quotes was thought to go on there.
                     self.window.skip_line();

@@ -47,8 +47,11 @@ impl FromStr for ColumnType {
 }
 
 impl ColumnType {
-    /// The error continues a sentence about the value: "is not a number".
-    pub(crate) fn parse(self, text: &str) -> Result<AttributeValue, String> {
+    /// Returns the value of this type that `text` stands for.
+    ///
+    /// # Errors
+    /// The end of a sentence about the value: "is not a number".
+    pub fn parse(self, text: &str) -> Result<AttributeValue, String> {
         let trimmed = text.trim();
         let (value, expected) = match self {
             Self::Scalar(ScalarType::S) => return Ok(AttributeValue::string(text)),

@@ -1,6 +1,5 @@
 //! The items of an Ion file, one after the other.
 
-use memchr::memchr2;
 use stator_model::Item;
 
 use super::extent::{Extent, comment_length, extent};
@@ -26,7 +25,7 @@ const BINARY_MARK: &[u8] = &[0xE0, 1, 0, 0xEA];
 
 impl<'s> IonRows<'s> {
     pub(crate) fn new(mut window: Window<'s>) -> Result<IonRows<'s>, FileError> {
-        window.read_more();
+        window.fill(BINARY_MARK.len());
         if window.rest().starts_with(BINARY_MARK) {
             return Err(Fault::new("the file is binary Ion; write it as Ion text").into());
         }
@@ -38,7 +37,7 @@ impl<'s> IonRows<'s> {
         /// Longer than any version marker and byte-order mark.
         const MARK_BYTES_MAX: usize = 16;
         loop {
-            while self.window.rest().len() < MARK_BYTES_MAX && self.window.read_more() {}
+            self.window.fill(MARK_BYTES_MAX);
             let rest = self.window.rest();
             let first = *rest.first()?;
             let skipped = match first {
@@ -80,15 +79,16 @@ impl<'s> IonRows<'s> {
                 Extent::Broken(at, why) => (at, why),
             };
             self.window.waste(searched);
-            self.mend();
-            return Some(Err(Fault::new(format!("this is not Ion: {why}"))));
+            return Some(Err(self.mend(Fault::new(format!("this is not Ion: {why}")))));
         }
     }
 
-    fn mend(&mut self) {
-        if skip_broken(&mut self.window) {
+    /// Skips what is broken, and completes its fault.
+    fn mend(&mut self, mut fault: Fault) -> Fault {
+        if skip_broken(&mut self.window, self.is_in_list, &mut fault) {
             self.is_in_list = false;
         }
+        fault
     }
 }
 
@@ -114,15 +114,12 @@ impl RowReader for IonRows<'_> {
                     self.is_in_list = false;
                 }
                 _ => {
-                    let rest = self.window.rest();
-                    let end = memchr2(b'\n', b'\r', rest).unwrap_or(rest.len());
-                    let text = String::from_utf8_lossy(rest.get(..end).unwrap_or_default());
+                    let text = String::from_utf8_lossy(self.window.first_line());
                     let fault = Fault::new(format!(
                         "{} is not the beginning of an item in Ion",
                         shown(&text)
                     ));
-                    self.mend();
-                    return Some(Row { line, item: Err(fault) });
+                    return Some(Row { line, item: Err(self.mend(fault)) });
                 }
             }
         }

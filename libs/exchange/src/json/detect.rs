@@ -12,7 +12,8 @@ const SAMPLE_ROWS: usize = 20;
 
 pub(crate) fn is_json(window: &mut Window<'_>) -> bool {
     window.read_more();
-    matches!(window.rest().trim_ascii_start().first(), None | Some(b'{' | b'['))
+    let text = window.rest().strip_prefix("\u{feff}".as_bytes()).unwrap_or_else(|| window.rest());
+    matches!(text.trim_ascii_start().first(), None | Some(b'{' | b'['))
 }
 
 pub(crate) fn is_plain(window: &mut Window<'_>, keys: &TableKeys) -> bool {

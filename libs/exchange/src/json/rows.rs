@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use memchr::memchr2;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Deserializer;
 use stator_model::Item;
@@ -20,7 +19,10 @@ use crate::put_condition::PutCondition;
 use crate::read::{Row, RowReader};
 use crate::recovery::skip_broken;
 use crate::table_keys::TableKeys;
-use crate::window::{ROW_BYTES_MAX, Window};
+use crate::window::{LINE_BYTES_MAX, ROW_BYTES_MAX, Window};
+
+/// The longest character in UTF-8.
+const CHARACTER_BYTES_MAX: usize = 4;
 
 pub(crate) struct JsonRows<'s> {
     window: Window<'s>,
@@ -203,15 +205,7 @@ impl<'s> JsonRows<'s> {
 
     /// The item on the current line, if the line is one. Most files have one item a line, and this is the fastest way to read it.
     fn line_item(&mut self) -> Option<Item> {
-        let mut end = memchr2(b'\n', b'\r', self.window.rest());
-        if end.is_none() && self.window.read_more() {
-            end = memchr2(b'\n', b'\r', self.window.rest());
-        }
-        let line = match end {
-            Some(end) => self.window.rest().get(..end)?,
-            None if self.window.is_last() => self.window.rest(),
-            None => return None,
-        };
+        let line = Some(self.window.first_line()).filter(|line| line.len() < LINE_BYTES_MAX)?;
         let line = line.trim_ascii_end();
         let line = line.strip_suffix(b",").unwrap_or(line);
         // The first line of an indented object is not parsed in vain.
@@ -321,7 +315,13 @@ impl<'s> JsonRows<'s> {
             match value {
                 // A number could go on behind the text.
                 Some(Ok(value)) if end < text.len() || is_last => return Ok((value, end)),
-                Some(Err(error)) if !error.is_eof() => {
+                // The parser calls a number invalid if the text ends in it, as behind `-` or `0.`. And a message shows a whole character.
+                Some(Err(error))
+                    if !error.is_eof()
+                        && (is_last
+                            || error_place(text, at, &error) + CHARACTER_BYTES_MAX
+                                < text.len()) =>
+                {
                     return Err(Broken::Syntax { at: error_place(text, at, &error), error });
                 }
                 _ if is_last => return Err(Broken::Cut),
@@ -346,14 +346,10 @@ impl<'s> JsonRows<'s> {
             self.window.advance(self.window.rest().len());
             return None;
         }
-        let rest = self.window.rest();
-        let searched = rest.len().min(self.window.reach());
-        let (searched, fault) = match broken {
+        let searched = self.window.rest().len().min(self.window.reach());
+        let (searched, mut fault) = match broken {
             Broken::Syntax { at, error } => (*at, broken_syntax(&self.window, *at, error)),
-            Broken::Stray => {
-                let end = memchr2(b'\n', b'\r', rest).unwrap_or(rest.len());
-                (0, no_object(rest.get(..end).unwrap_or_default()))
-            }
+            Broken::Stray => (0, no_object(self.window.first_line())),
             Broken::Cut => {
                 (searched, Fault::new("the file ends inside the value that begins here"))
             }
@@ -362,7 +358,7 @@ impl<'s> JsonRows<'s> {
             }
         };
         self.window.waste(searched);
-        if skip_broken(&mut self.window) {
+        if skip_broken(&mut self.window, self.place != Nesting::Top, &mut fault) {
             self.place = Nesting::Top;
         }
         self.is_mended = true;
@@ -377,6 +373,9 @@ impl<'s> JsonRows<'s> {
             let blanks = rest.iter().take_while(|byte| b" \t\r\n,".contains(byte)).count();
             let found = rest.get(blanks).copied();
             self.window.advance(blanks);
+            if found == Some(0xEF) {
+                self.window.fill("\u{feff}".len());
+            }
             match found {
                 Some(0xEF) if self.window.rest().starts_with("\u{feff}".as_bytes()) => {
                     self.window.advance("\u{feff}".len());
