@@ -243,11 +243,11 @@ def test_limits_that_are_just_kept(check, refused):
             {":s": {"N": "dog"}},
             f"{DETECTED}The parameter cannot be converted to a numeric value: dog",
         ),
-        ({"#a": "s"}, None, "Value provided in ExpressionAttributeNames unused in expressions: keys: {#a}"),
+        ({"#a": "s"}, None, f"{DETECTED}Value provided in ExpressionAttributeNames unused in expressions: keys: {{#a}}"),
         (
             None,
             {":s": {"S": "x"}, ":x": {"S": "x"}},
-            "Value provided in ExpressionAttributeValues unused in expressions: keys: {:x}",
+            DETECTED + "Value provided in ExpressionAttributeValues unused in expressions: keys: {:x}",
         ),
     ],
 )

@@ -131,7 +131,7 @@ def query(client, sorted_table):
     [
         (
             {"Select": "ALL_PROJECTED_ATTRIBUTES"},
-            "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName",
+            f"{PREFIX}ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName",
         ),
         (
             {"Select": "SPECIFIC_ATTRIBUTES"},

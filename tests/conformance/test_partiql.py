@@ -499,7 +499,7 @@ def test_malformed_text(malformed, statement, detail):
         ("SELECT id FROM t LIMIT 5", "Unsupported clause: LIMIT at 1:24:1"),
         ("SELECT DISTINCT a FROM t", "Unsupported clause: DISTINCT at 1:17:1"),
         ("SELECT n + 1 FROM t", "Unexpected path component at 1:10:1"),
-        ("SELECT * FROM t x WHERE a = 1", "Unexpected from source"),
+        ("SELECT * FROM t x WHERE a = 1", "Aliasing is not supported"),
         ("SELECT *, a FROM t", "Other attributes should not be present in the projection when '*' is used."),
         ("SELECT a, b.a FROM t", "Duplicate identifiers in select clause: a"),
         ("SELECT * FROM a.b.c", "A path may contain at most 2 components in the FROM clause"),

@@ -150,7 +150,7 @@ def test_condition(client, hash_table, pk, refused):
         (
             "SET a = :v",
             {":v": {"S": "x"}, ":unused": {"S": "y"}},
-            "Value provided in ExpressionAttributeValues unused in expressions: keys: {:unused}",
+            DETECTED + "Value provided in ExpressionAttributeValues unused in expressions: keys: {:unused}",
         ),
     ],
 )

@@ -85,8 +85,8 @@ impl ApiError {
 /// others. Where its model says one and clients read the other, the error has both.
 fn message_members(error: &ApiError) -> &'static [&'static str] {
     match error.code {
-        // An error that carries the item of a failed condition has a capital letter.
-        _ if error.item.is_some() => &["Message"],
+        // With the item of a failed condition, ExecuteStatement writes a capital letter, and the writes of single items do not.
+        _ if error.item.is_some() => &["Message", "message"],
         ErrorCode::SerializationException | ErrorCode::TransactionCanceledException => &["Message"],
         ErrorCode::AccessDeniedException
         | ErrorCode::IdempotentParameterMismatchException
@@ -209,7 +209,8 @@ mod tests {
             ApiError::conditional_check_failed(Some(item)),
             concat!(
                 r#"{"__type":"com.amazonaws.dynamodb.v20120810#ConditionalCheckFailedException","#,
-                r#""Message":"The conditional request failed","Item":{"pk":{"S":"a"}}}"#
+                r#""Message":"The conditional request failed","#,
+                r#""message":"The conditional request failed","Item":{"pk":{"S":"a"}}}"#
             ),
         );
         check(

@@ -40,7 +40,11 @@ pub(super) fn parse_all<'t, T>(
     }
     let mut parser = Parser::new(text);
     if parser.expect_end().is_ok() {
-        return Err(context.error(kind, "The expression can not be empty;"));
+        let blank = format!(r#"Syntax error; token: "<EOF>", near: "{text}""#);
+        return Err(context.error(
+            kind,
+            if text.is_empty() { "The expression can not be empty;" } else { &blank },
+        ));
     }
     let parsed = grammar(&mut parser)
         .and_then(|parsed| parser.expect_end().map(|()| parsed))

@@ -160,7 +160,7 @@ fn unused_keys<V>(map: &BTreeMap<String, V>, used: &BTreeSet<&str>) -> Option<St
 }
 
 fn unused_error(parameter: &str, keys: &str) -> ApiError {
-    ApiError::validation(format!(
+    ApiError::request_validation(format!(
         "Value provided in {parameter} unused in expressions: keys: {{{keys}}}"
     ))
 }
@@ -193,7 +193,7 @@ mod tests {
         ConditionExpression::parse(ExpressionKind::Condition, text, &context).unwrap();
         ProjectionExpression::parse("#unused, #zz", &context).unwrap();
         let error = context.finish().unwrap_err();
-        assert_eq!(error.scope, ValidationScope::Bare);
+        assert_eq!(error.scope, ValidationScope::Request);
         assert_eq!(
             error.message.unwrap(),
             "Value provided in ExpressionAttributeValues unused in expressions: keys: {:unused}"

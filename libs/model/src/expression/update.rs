@@ -124,7 +124,7 @@ impl UpdateExpression {
             .all(|action| matches!(action.change, Change::Remove | Change::Delete(_)))
     }
 
-    /// The size of the update itself: the values that the actions write, and a cost for each action. UpdateItem
+    /// The size of the update itself: the values that the request has, and a cost for each action. UpdateItem
     /// checks the limit on items with this size, too, beside the size of the result `new`. Without `new`, this is the
     /// smallest possible size. Updates that were written in place of legacy parameters have the size 0.
     ///
@@ -247,10 +247,8 @@ impl Action {
         let written = match &self.change {
             Change::Remove => return 1 + path_bytes(&self.target),
             Change::Delete(_) => return 2,
-            Change::Set(SetValue::Operand(
-                operand @ (SetOperand::Value(_) | SetOperand::IfNotExists(..)),
-            )) => operand.given_bytes(),
-            Change::Set(SetValue::Operand(_)) | Change::Add(_) => result(),
+            Change::Set(SetValue::Operand(operand)) => operand.given_bytes(),
+            Change::Add(value) => value.size_bytes(),
             Change::Set(SetValue::Plus(..) | SetValue::Minus(..)) => 50 + result(),
         };
         let to_index = matches!(self.target.steps().last(), Some(PathElement::Index(_)));
@@ -282,7 +280,8 @@ impl SetOperand {
         match self {
             Self::Value(value) => value.size_bytes(),
             Self::IfNotExists(path, fallback) => 54 + path_bytes(path) + fallback.given_bytes(),
-            Self::Path(_) | Self::ListAppend(..) => 0,
+            Self::ListAppend(first, second) => first.given_bytes() + second.given_bytes(),
+            Self::Path(_) => 0,
         }
     }
 

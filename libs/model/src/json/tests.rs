@@ -101,7 +101,12 @@ fn wrong_json_types_are_told_in_the_words_of_the_java_stack() {
     check_serialization(r#"{"SS":"a"}"#, "Unexpected field type");
     check_serialization(r#"{"L":{}}"#, "Start of structure or map found where not expected");
     check_serialization(r#"{"M":"a"}"#, "Unexpected field type");
-    check_serialization(r#"{"BOOL":"true"}"#, "Unexpected token received from parser");
+    let item = |json: &str| crate::json::parse_item(json.as_bytes()).unwrap();
+    assert_eq!(
+        item(r#"{"a":{"BOOL":"No"},"b":{"BOOL":"1"}}"#),
+        item(r#"{"a":{"BOOL":false},"b":{"BOOL":true}}"#)
+    );
+    check_serialization(r#"{"BOOL":"maybe"}"#, "Unexpected token received from parser");
     check_serialization("1", "Unexpected value type in payload");
     check_serialization("\"x\"", "Unexpected value type in payload");
     check_serialization(

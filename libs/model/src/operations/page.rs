@@ -238,13 +238,14 @@ impl FilterAndProjection {
             (None, None) => None,
         };
         let detected = || wording::DETECTED.fill(&[]);
+        let prefix = if kind == PageKind::Query { detected() } else { String::new() };
         let text = match (options.select, projection) {
             (Some(Select::AllProjectedAttributes), _) if options.index_name.is_none() => {
-                "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName"
-                    .to_owned()
+                format!(
+                    "{prefix}ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName"
+                )
             }
             (Some(Select::SpecificAttributes), None) => {
-                let prefix = if kind == PageKind::Query { detected() } else { String::new() };
                 format!(
                     "{prefix}Must specify the AttributesToGet or ProjectionExpression when choosing to get \
                      SPECIFIC_ATTRIBUTES"

@@ -104,6 +104,11 @@ pub fn policy_not_found(resource_arn: &str) -> ApiError {
 /// policy. `resource` is `table T`, or `stream` and its ARN.
 pub fn other_revision(expected: &str, held: Option<&str>, resource: &str) -> ApiError {
     let found = match held {
+        Some(held) if expected == NO_POLICY => {
+            return policy_not_found(&format!(
+                "Requested policy update expecting none to be present for {resource}, but a policy exists with revision id {held}."
+            ));
+        }
         Some(held) => {
             format!("the policy associated to target {resource} has revision id {held}")
         }

@@ -53,9 +53,6 @@ pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Stateme
             "Unexpected token after expression"
         }));
     }
-    if parser.parameters_used < parameters.len() {
-        parser.note(PARAMETERS_DIFFER);
-    }
     parser.noted.map_or(Ok(statement), Err)
 }
 

@@ -212,8 +212,15 @@ impl Keys<'_> {
         match condition {
             Condition::And(inner) => {
                 let mut all = vec![Alternative::default()];
+                // Two of them would always give ranges that overlap.
+                let are_filters =
+                    inner.iter().filter(|it| self.is_partly_on_sort_key(it)).count() > 1;
                 for condition in inner {
-                    let these = self.alternatives(condition)?;
+                    let these = if are_filters && self.is_partly_on_sort_key(condition) {
+                        vec![Alternative { filters: vec![condition], ..Alternative::default() }]
+                    } else {
+                        self.alternatives(condition)?
+                    };
                     if all.len().saturating_mul(these.len()) > ALTERNATIVES_MAX {
                         return None;
                     }
@@ -265,6 +272,14 @@ impl Keys<'_> {
             Some((name, value)) => (name == partition_name).then(|| vec![value]),
             None => candidates(condition, partition_name),
         }
+    }
+
+    /// Whether the condition is an `OR` of conditions on the sort key and conditions on no key.
+    fn is_partly_on_sort_key(&self, condition: &Condition) -> bool {
+        let Condition::Or(inner) = condition else { return false };
+        self.names_key(condition)
+            && !inner.iter().all(|it| self.names_key(it))
+            && !mentions(condition, &self.schema.partition_key.name)
     }
 
     fn names_key(&self, condition: &Condition) -> bool {

@@ -104,7 +104,7 @@ fn blanks_are_free() {
 #[test]
 fn size_and_emptiness_are_checked_before_parsing() {
     check_error("", "The expression can not be empty;");
-    check_error("  ", "The expression can not be empty;");
+    check_error(" ", r#"Syntax error; token: "<EOF>", near: " ""#);
     let long = "!".repeat(4_097);
     check_error(
         &long,

@@ -653,6 +653,9 @@ fn the_size_of_an_update_is_what_it_writes_and_a_cost_for_each_action() {
     check("SET l[0] = :s", 3 + 19 + 1 + (1 + 3 + 1) + 4);
     check("SET a = a + :n", 3 + 19 + 50 + 1 + 2);
     check("ADD a :n", 3 + 19 + 1 + 2);
+    // Stored values do not count.
+    check("SET u = t", 3 + 19 + 1);
+    check("SET l = list_append(l, l)", 3 + 19 + 1);
     check("REMOVE t, l[0] DELETE c :ss", 3 + (1 + 1) + (1 + 4) + 2);
     // The size includes the fallback, although it is not used.
     check("SET t = if_not_exists(t, :s)", 3 + 19 + 1 + 54 + 1 + 4);

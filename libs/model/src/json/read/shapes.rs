@@ -50,6 +50,14 @@ impl Shape for Boolean {
     fn on_boolean(self, _context: &Context, value: bool) -> Result<Option<bool>, ApiError> {
         Ok(Some(value))
     }
+
+    fn on_text(self, context: &Context, text: &str) -> Result<Option<bool>, ApiError> {
+        match text.to_ascii_lowercase().as_str() {
+            "true" | "t" | "yes" | "y" | "1" => Ok(Some(true)),
+            "false" | "f" | "no" | "n" | "0" => Ok(Some(false)),
+            _ => Err(Self::refusal(context, Given::Text)),
+        }
+    }
 }
 
 /// A whole number, in the service's Java an `Integer`, or a `Long`.

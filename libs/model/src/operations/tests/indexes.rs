@@ -380,9 +380,17 @@ fn an_index_is_added_with_its_definitions_and_removed_with_them() {
         r#""AttributeDefinitions":[{{"AttributeName":"b","AttributeType":"S"}},{{"AttributeName":"b","AttributeType":"N"}}],{create}"#
     );
     assert_eq!(text(update(&twice).unwrap_err()), "Attribute Name is duplicated: b");
-    // The type of `a` is fixed. Another type in the request is ignored, and so is an attribute that no key uses.
+    // The types of `a` and `pk` are fixed. The definition of an attribute that the new index does not use is ignored.
     let defined = format!(
-        r#""AttributeDefinitions":[{{"AttributeName":"a","AttributeType":"N"}},{{"AttributeName":"b","AttributeType":"N"}},{{"AttributeName":"x","AttributeType":"N"}}],{create}"#
+        r#""AttributeDefinitions":[{{"AttributeName":"a","AttributeType":"S"}},{{"AttributeName":"pk","AttributeType":"B"}},{{"AttributeName":"b","AttributeType":"N"}},{{"AttributeName":"x","AttributeType":"N"}}],{create}"#
+    );
+    let redefined = text(
+        update(&defined.replacen(r#""S""#, r#""N""#, 1)).unwrap().apply(&current).unwrap_err(),
+    );
+    assert!(
+        redefined.starts_with(
+            "One or more parameter values were invalid: Attributes cannot be redefined."
+        )
     );
     let changed = update(&defined).unwrap().apply(&current).unwrap();
     let names: Vec<&str> = changed

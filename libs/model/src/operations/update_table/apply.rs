@@ -121,8 +121,11 @@ impl UpdateTableRequest {
             Some(VectorIndexUpdate::Create(new)) => {
                 check_name_is_free(settings, &new.index_name)?;
                 let added = self.attribute_definitions.as_deref().unwrap_or_default();
-                settings.attribute_definitions =
-                    merge_definitions(&settings.attribute_definitions, added);
+                settings.attribute_definitions = merge_definitions(
+                    &settings.attribute_definitions,
+                    added,
+                    new.search_attributes(),
+                )?;
                 settings.vector_indexes.push(new.clone());
             }
             Some(VectorIndexUpdate::Delete(old)) => {
@@ -161,8 +164,7 @@ impl UpdateTableRequest {
         }
     }
 
-    /// Adds an index. The request must define every attribute of its key, even if the table has a definition. The
-    /// existing definition keeps its type, whatever the request says.
+    /// Adds an index. The request must define every attribute of its key, even if the table has a definition.
     fn create_index(
         &self,
         new: &NewGlobalSecondaryIndex,
@@ -191,7 +193,8 @@ impl UpdateTableRequest {
         if !new.key_schema.iter().all(is_defined) {
             return Err(not_defined(&new.key_schema, added));
         }
-        let known = merge_definitions(&settings.attribute_definitions, added);
+        let used = new.key_schema.iter().map(|element| element.attribute_name.as_str());
+        let known = merge_definitions(&settings.attribute_definitions, added, used)?;
         let index = global_index(new, &known)?;
         if settings.billing_mode == BillingMode::Provisioned
             && index.provisioned_throughput.is_none()
@@ -298,11 +301,24 @@ fn position(settings: &TableSettings, index_name: &str, verb: &str) -> Result<us
     }
 }
 
-/// Adds the new definitions to those of the table.
-fn merge_definitions(
+/// Adds the new definitions to those of the table. Another type for a known attribute is ignored, unless the new index uses it.
+fn merge_definitions<'a>(
     current: &[AttributeDefinition],
     added: &[AttributeDefinition],
-) -> Vec<AttributeDefinition> {
+    used: impl Iterator<Item = &'a str>,
+) -> Result<Vec<AttributeDefinition>, ApiError> {
+    for name in used {
+        let type_in = |all: &[AttributeDefinition]| {
+            all.iter().find(|it| it.attribute_name == name).map(|it| it.attribute_type.as_str())
+        };
+        if let (Some(old), Some(new)) = (type_in(current), type_in(added))
+            && old != new
+        {
+            return Err(ApiError::invalid_parameter(format!(
+                "Attributes cannot be redefined. The attribute {name} has the type {old}, not {new}."
+            )));
+        }
+    }
     let mut merged = current.to_vec();
     for definition in added {
         let known = merged.iter().any(|other| other.attribute_name == definition.attribute_name);
@@ -310,7 +326,7 @@ fn merge_definitions(
             merged.push(definition.clone());
         }
     }
-    merged
+    Ok(merged)
 }
 
 /// Keeps the units that the table and its indexes serve without a warm-up, even if they came from provisioned units

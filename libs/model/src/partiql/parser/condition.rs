@@ -308,24 +308,54 @@ fn into_operand(node: Node, operator: &str) -> Parsed<Operand> {
     }
 }
 
-/// Compares two operands, or a condition with `TRUE` or `FALSE`.
+/// Compares two operands, a condition with `TRUE` or `FALSE`, or a condition function with an attribute or another such function.
 fn compared(left: Node, comparator: Comparator, right: Node) -> Parsed<Condition> {
-    let (condition, operand) = match (left, right) {
+    let wrong = || wrong_type(comparator.as_str(), "BOOL");
+    let (condition, other) = match (left, right) {
         (Node::Operand(left), Node::Operand(right)) => {
             return Ok(Condition::Compare(comparator, *left, *right));
         }
-        (Node::Condition(condition), Node::Operand(operand))
-        | (Node::Operand(operand), Node::Condition(condition)) => (condition, operand),
-        (Node::Condition(_), Node::Condition(_)) => {
-            return Err(wrong_type(comparator.as_str(), "BOOL"));
+        (Node::Condition(condition), other) | (other, Node::Condition(condition)) => {
+            (*condition, other)
         }
     };
-    let holds = match (comparator, *operand) {
-        (Comparator::Equal, Operand::Value(AttributeValue::Bool(value))) => value,
-        (Comparator::NotEqual, Operand::Value(AttributeValue::Bool(value))) => !value,
-        _ => return Err(wrong_type(comparator.as_str(), "BOOL")),
+    let is_equal = match comparator {
+        Comparator::Equal => true,
+        Comparator::NotEqual => false,
+        _ => return Err(wrong()),
     };
-    Ok(if holds { *condition } else { negated(*condition) })
+    let (is_true, is_false) = match other {
+        Node::Operand(operand) => match *operand {
+            Operand::Value(AttributeValue::Bool(value)) => {
+                return Ok(if value == is_equal { condition } else { negated(condition) });
+            }
+            path @ Operand::Path(_) => {
+                let is = |value| {
+                    Condition::Compare(
+                        Comparator::Equal,
+                        path.clone(),
+                        Operand::Value(AttributeValue::Bool(value)),
+                    )
+                };
+                (is(true), is(false))
+            }
+            Operand::Value(_) | Operand::Size(_) => return Err(wrong()),
+        },
+        Node::Condition(other) if is_function(&other) => ((*other).clone(), negated(*other)),
+        Node::Condition(_) => return Err(wrong()),
+    };
+    // The condition is written twice, so nested comparisons would grow exponentially.
+    if !is_function(&condition) {
+        return Err(wrong());
+    }
+    let both_true = Condition::And(vec![condition.clone(), is_true]);
+    let equal = Condition::Or(vec![both_true, Condition::And(vec![negated(condition), is_false])]);
+    Ok(if is_equal { equal } else { negated(equal) })
+}
+
+fn is_function(condition: &Condition) -> bool {
+    use Condition::{BeginsWith, Contains, Exists, HasType, Missing};
+    matches!(condition, Exists(_) | Missing(_) | HasType(..) | BeginsWith(..) | Contains(..))
 }
 
 fn wrong_type(operator: &str, type_name: &str) -> ApiError {

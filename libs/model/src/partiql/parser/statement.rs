@@ -185,7 +185,7 @@ impl Parser<'_> {
             return Err(ApiError::validation("FROM clause may only contain a single table name"));
         }
         if is_renamed {
-            self.note("Unexpected from source");
+            self.note("Aliasing is not supported");
         }
         Ok(())
     }
@@ -226,6 +226,10 @@ impl Parser<'_> {
             let descending = self.eat_word("DESC");
             if !descending {
                 self.eat_word("ASC");
+            }
+            // A key is never null, so this changes nothing.
+            if self.eat_word("NULLS") && !self.eat_word("FIRST") {
+                self.expect_word("LAST")?;
             }
             if path.is_nested() {
                 self.note(format!(

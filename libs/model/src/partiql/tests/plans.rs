@@ -431,3 +431,28 @@ fn alternatives_that_exclude_sort_keys_may_share_items() {
         assert_eq!(read_whole(text), None, "{text}");
     }
 }
+
+#[test]
+fn several_choices_between_the_sort_key_and_other_attributes_are_filters() {
+    for count in [2, 8] {
+        let pairs =
+            String::from_iter((0..count).map(|at| format!(" AND (sk = '{at}' OR x = {at})")));
+        let reads = reads(&format!("SELECT * FROM t WHERE pk = 'a'{pairs}"));
+        assert_eq!((reads.len(), reads[0].sort.len()), (1, 0));
+        assert_eq!(reads[0].texts.condition.as_ref().unwrap().matches(" OR ").count(), count);
+    }
+}
+
+#[test]
+fn a_condition_function_is_a_boolean_and_keys_are_never_null() {
+    let same = |one: &str, other: &str| {
+        assert_eq!(
+            parse(&format!("SELECT * FROM t WHERE {one}")),
+            parse(&format!("SELECT * FROM t WHERE {other}"))
+        );
+    };
+    let equal = "(attribute_exists(s) AND f = true) OR (NOT attribute_exists(s) AND f = false)";
+    same("f = attribute_exists(s)", equal);
+    same("attribute_exists(s) <> f", &format!("NOT ({equal})"));
+    same("pk = 'a' ORDER BY sk DESC NULLS LAST, pk NULLS FIRST", "pk = 'a' ORDER BY sk DESC, pk");
+}
