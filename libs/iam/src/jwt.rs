@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use stator_policy::CLAIMS;
+use stator_policy::{ACCESS_TOKEN_CLAIMS, CLAIMS};
 
 use crate::entity::{Entity, EntityKind};
 use crate::error::{Result, check_quota, ensure, error};
@@ -18,6 +18,8 @@ const KEYS_MAX: usize = 100;
 const VERIFICATIONS_MAX: usize = 8;
 /// The issuer's clock may be ahead by this much.
 const SKEW_SECONDS: f64 = 60.0;
+/// An entry of a provider's client ids with this prefix accepts the tokens that were issued to that client, whatever their audience.
+const ISSUED_TO: &str = "issued-to:";
 const NOT_A_JWT: &str = "The ID Token provided is not a valid JWT. (You may see this error if you sent an Access Token)";
 const NOT_VALIDATED: &str = "The web identity token provided could not be validated. \
     See the AssumeRoleWithWebIdentity documentation for requirements.";
@@ -56,7 +58,7 @@ pub(crate) fn parse_key_set(text: &str) -> Result<Vec<PublicKey>> {
     Ok(keys)
 }
 
-/// Returns one identity for each audience of the token that the provider lists.
+/// Returns one identity for each of the provider's client ids that accepts the token.
 pub(crate) fn verify(directory: &Directory, token: &str, now: u64) -> Result<Vec<WebIdentity>> {
     let jwt =
         Jwt::parse(token.trim()).ok_or_else(|| error!(InvalidIdentityToken, "{NOT_A_JWT}"))?;
@@ -109,22 +111,48 @@ pub(crate) fn verify(directory: &Directory, token: &str, now: u64) -> Result<Vec
     );
 
     let others = CLAIMS.into_iter().filter(|name| !matches!(*name, "aud" | "oaud" | "sub"));
-    let others: BTreeMap<_, _> =
-        others.filter_map(|name| Some((name.to_owned(), texts(claims.get(name)?)))).collect();
-    let audiences = texts(claims.get("aud").ok_or_else(|| missing("aud"))?);
-    let identities: Vec<_> = provider
+    let values = |name: &str| {
+        let all = texts(claims.get(name)?);
+        // RFC 8693, section 4.2.
+        let scopes =
+            || all.iter().flat_map(|it| it.split_whitespace()).map(str::to_owned).collect();
+        Some((name.to_owned(), if matches!(name, "scope" | "scp") { scopes() } else { all }))
+    };
+    let others: BTreeMap<_, _> = others.chain(ACCESS_TOKEN_CLAIMS).filter_map(values).collect();
+    let identities = accepting(provider, claims)?.into_iter().map(|audience| WebIdentity {
+        provider: directory.arn(provider),
+        subject: subject.to_owned(),
+        audience: audience.clone(),
+        claims: others.clone(),
+    });
+    Ok(identities.collect())
+}
+
+/// Returns the provider's client ids that are audiences of the token, or else the entry for the token's client.
+/// That entry becomes the audience with its prefix, so a role that trusts the plain client id admits no further token.
+fn accepting<'a>(provider: &'a Entity, claims: &Value) -> Result<Vec<&'a String>> {
+    let audiences = claims.get("aud").map(texts).unwrap_or_default();
+    let listed = provider
         .client_ids
         .iter()
-        .filter(|id| audiences.contains(id))
-        .map(|audience| WebIdentity {
-            provider: directory.arn(provider),
-            subject: subject.to_owned(),
-            audience: audience.clone(),
-            claims: others.clone(),
-        })
-        .collect();
-    ensure!(!identities.is_empty(), InvalidIdentityToken, "Incorrect token audience");
-    Ok(identities)
+        .filter(|id| !id.starts_with(ISSUED_TO) && audiences.contains(id));
+    let mut accepting = Vec::from_iter(listed);
+    let entry = text(claims, "client_id")
+        .or_else(|| text(claims, "azp"))
+        .map(|client| format!("{ISSUED_TO}{client}"));
+    if accepting.is_empty() {
+        accepting.extend(entry.as_ref().and_then(|entry| provider.client_ids.get(entry)));
+    }
+    let cause = if claims.get("aud").is_some() {
+        "Incorrect token audience"
+    } else {
+        "Missing a required claim: aud"
+    };
+    let remedy = entry.map(|entry| {
+        format!(". To accept the access tokens of this client, add {entry:.255} to the provider's client ids.")
+    });
+    ensure!(!accepting.is_empty(), InvalidIdentityToken, "{cause}{}", remedy.unwrap_or_default());
+    Ok(accepting)
 }
 
 struct Jwt<'a> {

@@ -107,6 +107,9 @@ impl<'a> FromIterator<&'a Key> for KeyKinds {
 pub const CLAIMS: [&str; 9] =
     ["amr", "app_id", "aud", "email", "id", "iss", "oaud", "sub", "user_id"];
 
+/// The claims of an access token that name its client and its scopes. They are condition keys too, though not in IAM.
+pub const ACCESS_TOKEN_CLAIMS: [&str; 4] = ["azp", "client_id", "scope", "scp"];
+
 /// Whether actions and keys with this prefix can occur in requests to Stator.
 pub(crate) fn is_own_service(prefix: &str) -> bool {
     ["application-autoscaling", "aws", "dax", "dynamodb", "iam", "stator-admin", "sts"]
@@ -136,7 +139,9 @@ impl Key {
             | KeyKind::FourthPartitionKeyValues
             | KeyKind::TagKeys
             | KeyKind::TransitiveTagKeys => true,
-            KeyKind::Claim => self.qualifier.ends_with(":amr"),
+            KeyKind::Claim => {
+                [":amr", ":scope", ":scp"].iter().any(|it| self.qualifier.ends_with(it))
+            }
             _ => false,
         }
     }
@@ -157,7 +162,11 @@ impl FromStr for Key {
             (known.ends_with('/') != tag.is_empty()).then_some((*kind, tag))
         });
         let is_claim = !is_own_service(prefix)
-            && lower.rsplit_once(':').is_some_and(|(_, claim)| CLAIMS.contains(&claim));
+            && lower.rsplit_once(':').is_some_and(|(issuer, claim)| {
+                // Other services have keys such as `SERVICE:Scope`, and their names are no URLs.
+                CLAIMS.contains(&claim)
+                    || (ACCESS_TOKEN_CLAIMS.contains(&claim) && issuer.contains(['.', ':', '/']))
+            });
         let other = if is_claim { KeyKind::Claim } else { KeyKind::Foreign };
         let (kind, qualifier) = known.unwrap_or((other, &lower));
         Ok(Self { kind, qualifier: qualifier.into(), name: name.into() })

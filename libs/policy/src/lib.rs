@@ -23,7 +23,7 @@ mod resource_filter;
 pub use self::decide::{Decision, Layer, Policies, StatementId};
 pub use self::document::{Effect, Kind, Policy};
 pub use self::explain::{Explanation, FailedCondition, Outcome, StatementReport};
-pub use self::key::{CLAIMS, Key, KeyKind, KeyKinds};
+pub use self::key::{ACCESS_TOKEN_CLAIMS, CLAIMS, Key, KeyKind, KeyKinds};
 pub use self::parse::ParseError;
 pub use self::principal::{Named, Principal};
 pub use self::request::{Context, ContextValues, Request};

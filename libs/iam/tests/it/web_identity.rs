@@ -42,6 +42,7 @@ impl Issuer {
     fn token(&self, algorithm: &str, changes: &Value) -> String {
         let mut claims = json!({"iss": format!("https://{ISSUER}"), "sub": "ns:app", "aud": ["x", "a", "b"], "exp": 1_800_000_001});
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
         let signed = [json!({"alg": algorithm, "kid": "k"}), claims]
             .map(|part| BASE64.encode(part.to_string()))
             .join(".");
@@ -123,6 +124,61 @@ fn only_a_valid_and_trusted_token_gives_a_session() {
         r#"UpdateAssumeRolePolicy RoleName=a PolicyDocument=Allow("sts:*","Principal":"*")"#,
     );
     assert!(assume(account, &issuer.token("ES256", same)).starts_with("AccessDenied"));
+}
+
+#[test]
+fn access_tokens_need_an_entry_of_the_provider_and_a_role_that_trusts_it() {
+    let (account, issuer) = (&mut Account::new(), Issuer::new());
+    let arn = expand(&format!("~oidc-provider/{ISSUER}"));
+    let trust = |condition: Value| {
+        format!(r#"Allow("sts:*","Principal":{{"Federated":"{arn}"}},"Condition":{condition})"#)
+    };
+    let audience = |id: &str| json!({format!("{ISSUER}:aud"): id});
+    account.admin(&format!("CreateOpenIDConnectProvider Url=https://{ISSUER} ClientIDList#1=todo"));
+    account.admin(&format!(
+        "PutOpenIDConnectProviderKeys OpenIDConnectProviderArn={arn} Keys={}",
+        issuer.keys()
+    ));
+    account.admin(&format!(
+        "CreateRole RoleName=a AssumeRolePolicyDocument={}",
+        trust(json!({"StringEquals": audience("todo")}))
+    ));
+    let cognito =
+        issuer.token("ES256", &json!({"aud": null, "client_id": "todo", "scope": "read"}));
+    let keycloak =
+        issuer.token("ES256", &json!({"aud": "account", "azp": "todo", "scope": "read write"}));
+    assert!(
+        assume(account, &cognito)
+            .contains("claim: aud. To accept the access tokens of this client, add issued-to:todo")
+    );
+    assert!(assume(account, &keycloak).contains("Incorrect token audience"));
+
+    account.admin(&format!(
+        "AddClientIDToOpenIDConnectProvider OpenIDConnectProviderArn={arn} ClientID=issued-to:todo"
+    ));
+    for token in [&cognito, &keycloak] {
+        assert!(assume(account, token).starts_with("AccessDenied"), "the role admits no more");
+    }
+    let scope = |name: &str| json!({format!("{ISSUER}:scope"): name});
+    let condition = json!({"StringEquals": audience("issued-to:todo"), "ForAnyValue:StringEquals": scope("read")});
+    account
+        .admin(&format!("UpdateAssumeRolePolicy RoleName=a PolicyDocument={}", trust(condition)));
+    let condition = json!({"StringEquals": {format!("{ISSUER}:azp"): "todo"}, "ForAnyValue:StringEquals": scope("write")});
+    account
+        .admin(&format!("PutRolePolicy RoleName=a PolicyName=p PolicyDocument=$IF({condition})"));
+    let decisions = [cognito, keycloak].map(|token| {
+        let answer = assume(account, &token);
+        let caller = account.holder(&answer).unwrap();
+        account.decide(&caller, "dynamodb:Scan") == "allowed"
+    });
+    assert_eq!(decisions, [false, true]);
+    for (changes, expected) in [
+        (json!({"aud": "account", "azp": "other", "scope": "read"}), "Incorrect token audience"),
+        (json!({"aud": "issued-to:todo", "scope": "read"}), "Incorrect token audience"),
+        (json!({"aud": "account", "azp": "todo", "scope": "reader"}), "AccessDenied"),
+    ] {
+        assert!(assume(account, &issuer.token("ES256", &changes)).contains(expected), "{changes}");
+    }
 }
 
 #[test]
