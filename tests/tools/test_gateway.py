@@ -5,6 +5,7 @@ import json
 import os
 import runpy
 import shutil
+import socket
 import subprocess
 import sys
 import time
@@ -52,6 +53,8 @@ class Gateway:
         method, path = line.split()
         given = {"content_type": "application/json", "authorization": f"Bearer {self.token}"} | headers
         named = {name.replace("_", "-"): value for name, value in given.items() if value}
+        # The gateway closes a connection whose body it has not read, and a next request could already be on its way.
+        named["connection"] = "close"
         data = body if body is None or isinstance(body, bytes) else json.dumps(body)
         return urllib3.request(method, self.url + path, body=data, headers=named, retries=False, timeout=30)
 
@@ -86,6 +89,14 @@ def gateway(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gateway]:
         shell("stator create-table shared id:B at:N --index by-color=color", folder, root.url)
         rights = policy(allow("dynamodb:*", "arn:aws:dynamodb:*:*:table/shared*"))
         root.client("iam").put_role_policy(RoleName="todo-user", PolicyName="shared", PolicyDocument=rights)
+        shell("stator create-table profiles id", folder, root.url)
+        limits = {
+            "ForAllValues:StringEquals": {"dynamodb:Attributes": ["id", "name", "look", "_etag"]},
+            "StringEqualsIfExists": {"dynamodb:Select": "SPECIFIC_ATTRIBUTES", "dynamodb:ReturnValues": "NONE"},
+        }
+        actions, profiles = ["dynamodb:GetItem", "dynamodb:UpdateItem"], "arn:aws:dynamodb:*:*:table/profiles"
+        rights = policy(allow(actions, profiles, Condition=limits))
+        root.client("iam").put_role_policy(RoleName="todo-user", PolicyName="profiles", PolicyDocument=rights)
         config = yaml.safe_load((folder / "routes.yaml").read_text())
         shared = {"table": "shared", "key": ["id", "at"], "types": {"id": "B", "at": "N", "tags": "SS"}}
         config["allowedOrigins"] = [f"http://127.0.0.1:{page_port}"]
@@ -150,6 +161,77 @@ def test_values_keep_their_types_and_digits(gateway: Gateway) -> None:
     ann(404, f"GET {path}")
 
 
+def test_a_write_keeps_the_types_that_json_cannot_show(gateway: Gateway) -> None:
+    fay, path, key = gateway.user("fay"), "/todos/fay/1", strings(owner="fay", id="1")
+    inner = {"roles": {"SS": ["a", "b"]}, "list": {"L": [{"NS": ["1"]}, {"B": "AP8="}, {"S": "AP8="}]}}
+    item = key | {"extra": {"M": inner}, "keys": {"BS": ["AA=="]}, "words": {"L": [{"S": "a"}]}}
+    for method, has_etag in (("PUT", True), ("PUT", False), ("PATCH", False)):
+        gateway.root.must("PutItem", TableName="todos", Item=item)
+        got = fay.send(f"GET {path}")
+        fay(200, f"{method} {path}", got.json() | {"title": "new"}, if_match=got.headers["etag"] if has_etag else "")
+        stored = gateway.root.must("GetItem", TableName="todos", Key=key, ConsistentRead=True)["Item"]
+        assert stored == item | {"title": {"S": "new"}, "_etag": stored["_etag"]}
+    fay(200, f"PATCH {path}", {"extra": {"roles": ["a", "b", "c"], "list": ["first", [1]]}, "keys": [1, 1]})
+    stored = gateway.root.must("GetItem", TableName="todos", Key=key, ConsistentRead=True)["Item"]
+    assert stored["extra"]["M"] == {"roles": {"SS": ["a", "b", "c"]}, "list": {"L": [{"S": "first"}, {"NS": ["1"]}]}}
+    assert "L" in stored["keys"]
+
+
+def test_patches_of_different_nested_members_do_not_conflict(gateway: Gateway) -> None:
+    gus, path, votes = gateway.user("gus"), "/todos/gus/1", {f"k{at}": at for at in range(160)}
+    gus(200, f"PUT {path}", {"votes": "none yet"})
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda name: gus(200, f"PATCH {path}", {"votes": {"of": {name: votes[name]}}}), votes))
+    assert gus(200, f"GET {path}")["votes"] == {"of": votes}
+    # Too many for their paths, and then an empty map, which changes only what is no map.
+    assert gus(200, f"PATCH {path}", {"votes": {"of": dict.fromkeys(votes), "n": 1}})["votes"] == {"of": {}, "n": 1}
+    assert gus(200, f"PATCH {path}", {"votes": {"of": {}, "n": {}}})["votes"] == {"of": {}, "n": {}}
+    gus(404, "PATCH /todos/gus/2", {"votes": {"a": 1}})
+
+
+def test_a_route_with_attributes_neither_shows_nor_changes_others(gateway: Gateway, tmp_path: Path) -> None:
+    config = yaml.safe_load((EXAMPLE / "routes.yaml").read_text())
+    config["routes"][0]["attributes"] = ["title", "done"]
+    listed = {"table": "profiles", "key": ["id"], "methods": ["GET", "PUT", "PATCH"], "attributes": ["name", "look"]}
+    config["routes"].append({"path": "/api/v1.0/profiles", **listed})
+    (tmp_path / "routes.yaml").write_text(yaml.dump(config))
+    gateway.root.must("PutItem", TableName="profiles", Item=strings(id="hal", name="Hal", internal="secret"))
+    gateway.root.must("PutItem", TableName="todos", Item=strings(owner="hal", id="1", internal="secret"))
+    with serving(tmp_path, gateway.root.url) as url:
+        hal, path = replace(gateway.user("hal"), url=url), "/api/v1.0/profiles/hal"
+        assert hal(200, "GET /todos/hal") == {"items": [{"owner": "hal", "id": "1"}]}
+        got = hal.send(f"GET {path}")
+        assert got.json() == {"id": "hal", "name": "Hal"}
+        patched = hal(200, f"PATCH {path}", {"look": {"hat": 1}}, if_match=got.headers["etag"])
+        assert patched == {"id": "hal", "name": "Hal", "look": {"hat": 1}}
+        hal(412, f"PUT {path}", {}, if_match=got.headers["etag"])
+        put = hal.send(f"PUT {path}", {"name": "H."})
+        hal(304, f"GET {path}", if_none_match=put.headers["etag"])
+        assert "internal" in hal(400, f"PATCH {path}", {"internal": None})["detail"]
+    stored = gateway.root.must("GetItem", TableName="profiles", Key=strings(id="hal"), ConsistentRead=True)["Item"]
+    assert stored == strings(id="hal", name="H.", internal="secret") | {"_etag": stored["_etag"]}
+
+
+def test_stalled_uploads_hold_up_only_their_user(gateway: Gateway) -> None:
+    ida, jo = gateway.user("ida"), gateway.user("jo")
+    head = f"PUT /todos/ida/1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {ida.token}\r\n"
+    head += "Content-Type: application/json\r\nContent-Length: 2\r\n\r\n"
+    ida(200, "GET /todos/ida")
+    with contextlib.ExitStack() as uploads:
+        for _ in range(256):
+            connection = socket.create_connection(("127.0.0.1", int(gateway.url.rpartition(":")[2])))
+            uploads.enter_context(connection).sendall(head.encode())
+        eventually(lambda: ida.send("PUT /todos/ida/2", {}).status == 429)
+        jo(200, "PUT /todos/jo/1", {})
+    eventually(lambda: ida.send("PUT /todos/ida/2", {}).status == 200)
+
+
+def test_an_allowed_origin_may_send_any_header(gateway: Gateway) -> None:
+    asked = {"access_control_request_method": "GET", "access_control_request_headers": "authorization,traceparent"}
+    answer = gateway.send("OPTIONS /todos/ann", origin=f"http://127.0.0.1:{gateway.page_port}", **asked)
+    assert answer.headers["access-control-allow-headers"] == "authorization,traceparent"
+
+
 def test_pages_have_each_item_of_the_range_once(gateway: Gateway) -> None:
     cy = gateway.user("cy")
     for key in ("a", "b1", "b2", "b3", "c"):
@@ -184,6 +266,8 @@ def test_bad_input_gets_its_cause(gateway: Gateway) -> None:
     for status, line, body, cause in (
         (400, put, b"{", "not JSON"),
         (400, put, b'{"a": "\xe4"}', "not UTF-8"),
+        (400, put, b'{"a": "\\ud83d"}', "surrogate"),
+        (400, put, b'{"a":[' + b'{"x":1},' * 130_000 + b"1]}", "size"),
         (400, put, [], "must be a JSON object"),
         (400, put, {"done": "yes"}, '"done" must be true or false'),
         (400, put, {"_etag": "mine"}, "reserved"),

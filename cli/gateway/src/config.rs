@@ -1,6 +1,6 @@
 //! The declared routes. They name their keys, because the gateway may not describe a table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
@@ -8,6 +8,7 @@ use stator_kit::text::{self, Syntax};
 use stator_model::table::is_table_name;
 
 use crate::etag::VERSION;
+use crate::items::ATTRIBUTES_MAX;
 
 /// What a gateway serves, and to whom.
 #[derive(Debug, Deserialize)]
@@ -30,6 +31,8 @@ pub(crate) struct Route {
     pub(crate) methods: Vec<Method>,
     #[serde(default)]
     pub(crate) types: BTreeMap<String, AttributeType>,
+    /// The only attributes beside the key that the route reads and writes. `None` for all.
+    pub(crate) attributes: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -102,6 +105,21 @@ impl Route {
         self.types.get(name).copied().unwrap_or(AttributeType::S)
     }
 
+    /// Returns the listed attributes that are not part of the key. `None` if the route has all attributes.
+    pub(crate) fn listed(&self) -> Option<impl Iterator<Item = &str>> {
+        let others = self.attributes.as_ref()?.iter().filter(|name| !self.key.contains(name));
+        Some(others.map(String::as_str))
+    }
+
+    /// Returns the attributes that callers see. `None` for all.
+    pub(crate) fn shown(&self) -> Option<impl Iterator<Item = &str>> {
+        Some(self.key.iter().map(String::as_str).chain(self.listed()?))
+    }
+
+    pub(crate) fn shows(&self, name: &str) -> bool {
+        self.shown().is_none_or(|mut names| names.any(|it| it == name))
+    }
+
     /// Whether callers may see stored items.
     pub(crate) fn is_readable(&self) -> bool {
         self.methods.contains(&Method::Get)
@@ -136,10 +154,12 @@ impl Route {
     }
 
     fn check(&self) -> Result<()> {
-        let Self { path, table, index, key, methods, types } = self;
+        let Self { path, table, index, key, methods, types, attributes } = self;
+        let is_segment =
+            |text: &str| is_word(&text.replace('.', "-")) && !matches!(text, "." | "..");
         ensure!(
-            path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_word)),
-            "path must be like /orders or /v1/orders, of letters, digits, '-' and '_'; the gateway appends the key"
+            path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_segment)),
+            "path must be like /orders or /v1/orders, of letters, digits, '.', '-' and '_'; the gateway appends the key"
         );
         ensure!(is_table_name(table), "table is not the name of a table");
         ensure!(index.as_deref().is_none_or(is_table_name), "index is not the name of an index");
@@ -159,9 +179,22 @@ impl Route {
             );
         }
         ensure!(
-            key.iter().chain(types.keys()).all(|name| name != VERSION),
+            key.iter()
+                .chain(types.keys())
+                .chain(attributes.iter().flatten())
+                .all(|name| name != VERSION),
             "the gateway needs the attribute {VERSION} for itself"
         );
+        if let Some(names) = attributes {
+            let distinct = BTreeSet::from_iter(names.iter().filter(|name| !name.is_empty()));
+            ensure!(
+                distinct.len() == names.len() && names.len() < ATTRIBUTES_MAX,
+                "attributes must list fewer than {ATTRIBUTES_MAX} different names"
+            );
+        }
+        if let Some(name) = types.keys().find(|name| !self.shows(name)) {
+            bail!("types has {name:?}, which attributes does not list");
+        }
         ensure!(!methods.is_empty(), "methods is empty");
         ensure!(
             methods.iter().all(|one| methods.iter().filter(|other| *other == one).count() == 1),
@@ -211,6 +244,9 @@ mod tests {
             (", methods: [GET]", "", "missing field `methods`"),
             ("s: N", "s: SS", "S, N or B"),
             ("[p, s]", "[p, p]", "key must list"),
+            ("/ab", "/v1.0/..", "path must be"),
+            ("types:", "attributes: [a, a], types:", "different names"),
+            ("types: {", "attributes: [a], types: {b: S, ", "does not list"),
             ("types", "typs", "unknown field `typs`"),
         ] {
             let error = format!("{:#}", Config::parse(&GOOD.replace(right, wrong)).unwrap_err());

@@ -29,6 +29,10 @@ impl Placeholders {
         }
     }
 
+    pub(crate) fn projection<'a>(&mut self, names: impl Iterator<Item = &'a str>) -> String {
+        Vec::from_iter(names.map(|name| self.name(name))).join(",")
+    }
+
     /// Returns the body of a request on `table`, with the members that `members` writes.
     pub(crate) fn request(&self, table: &str, members: impl FnOnce(&mut Object<'_>)) -> Vec<u8> {
         let mut body = Vec::new();

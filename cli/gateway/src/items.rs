@@ -1,6 +1,7 @@
 //! GET, PUT, PATCH and DELETE of one item.
 //!
-//! Most writes are one call. One that compares an ETag or merges into a map first reads the item, and writes only if that is unchanged.
+//! Most writes are one call. One that compares an ETag first reads the item, and writes only if that is unchanged. One whose values could
+//! be sets or binary values first reads their stored types.
 
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
@@ -13,7 +14,8 @@ use crate::etag::{Preconditions, Tags, VERSION, etag_of, new_version};
 use crate::expression::Placeholders;
 use crate::problem::Problem;
 use crate::session::Session;
-use crate::values::{merge, stored, write_item};
+use crate::update::{Update, has_maps, has_short_paths};
+use crate::values::{stored, write_item};
 
 const ATTEMPTS_MAX: usize = 6;
 /// The most attributes that a condition compares, and that a patch changes. An expression has at most 300 operators.
@@ -34,11 +36,13 @@ pub(crate) enum Write {
 }
 
 /// What a write demands of the stored item.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Anything,
     Absent,
     Present,
-    Unchanged(Item),
+    /// As it was read.
+    Unchanged,
 }
 
 impl ItemRequest<'_> {
@@ -48,29 +52,35 @@ impl ItemRequest<'_> {
         if self.preconditions.check_none_match(Some(&item)).is_err() {
             return Ok((StatusCode::NOT_MODIFIED, [(ETAG, etag_of(&item))]).into_response());
         }
-        Ok(respond(item))
+        Ok(respond(&item))
     }
 
-    pub(crate) async fn write(&self, write: &Write) -> Result<Response, Problem> {
-        let (without_read, mut pause) = (self.expected_without_read(write)?, Pause::default());
+    pub(crate) async fn write(&self, mut write: Write) -> Result<Response, Problem> {
+        let (mut without_read, mut pause) = (self.expected_without_read(&write)?, Pause::default());
         for _ in 0..ATTEMPTS_MAX {
-            let expected = match &without_read {
-                Some(expected) => expected,
+            let (expected, item) = match without_read {
+                Some(Expected::Absent) => (Expected::Absent, None),
+                Some(expected) => (expected, self.read_for_types(&write).await?),
                 None => {
                     let item = self.read().await?;
-                    self.check(write, item.as_ref())?;
-                    &item.map_or(Expected::Absent, Expected::Unchanged)
+                    self.check(&write, item.as_ref())?;
+                    (if item.is_some() { Expected::Unchanged } else { Expected::Absent }, item)
                 }
             };
-            match self.attempt(write, expected).await {
+            if let (Write::Put(body) | Write::Patch(body), Some(item)) = (&mut write, &item) {
+                self.route.keep_types(body, item);
+            }
+            match self.attempt(&mut write, expected, item.as_ref()).await {
                 Err(problem) if problem.status == StatusCode::PRECONDITION_FAILED => {}
                 outcome => return outcome,
             }
-            // The item is the opposite of what was expected, which names the failure.
-            match without_read {
-                Some(Expected::Absent) => self.check(write, Some(&self.key))?,
-                Some(_) => self.check(write, None)?,
-                None => pause.wait().await,
+            match (without_read.take(), &write) {
+                (None, _) => pause.wait().await,
+                // A map may be missing, which only a read can tell.
+                (Some(_), Write::Patch(patch)) if has_maps(patch) => {}
+                // The item is the opposite of what was expected, which names the failure.
+                (Some(Expected::Absent), _) => self.check(&write, Some(&self.key))?,
+                (Some(_), _) => self.check(&write, None)?,
             }
         }
         Err(Problem::new(
@@ -87,12 +97,24 @@ impl ItemRequest<'_> {
                     "a patch has at most {ATTRIBUTES_MAX} top-level members; use PUT"
                 )));
             }
-            (Write::Patch(patch), ..) if maps_in(patch).next().is_some() => None,
+            (Write::Patch(patch), ..) if has_maps(patch) && !has_short_paths(patch) => None,
             (Write::Patch(_), None, None) | (_, Some(Tags::Any), None) => Some(Expected::Present),
             (Write::Put(_) | Write::Delete, None, Some(Tags::Any)) => Some(Expected::Absent),
             (_, None, None) => Some(Expected::Anything),
             _ => None,
         })
+    }
+
+    /// Reads the item if the caller may have got its values from there. A caller who may not read has not.
+    async fn read_for_types(&self, write: &Write) -> Result<Option<Item>, Problem> {
+        let (Write::Put(body) | Write::Patch(body)) = write else { return Ok(None) };
+        if !self.route.is_readable() || !self.route.has_ambiguous_values(body) {
+            return Ok(None);
+        }
+        match self.read().await {
+            Err(problem) if problem.status == StatusCode::FORBIDDEN => Ok(None),
+            read => read,
+        }
     }
 
     fn check(&self, write: &Write, item: Option<&Item>) -> Result<(), Problem> {
@@ -105,106 +127,121 @@ impl ItemRequest<'_> {
     }
 
     async fn read(&self) -> Result<Option<Item>, Problem> {
-        let request = Placeholders::default().request(&self.route.table, |request| {
+        let mut placeholders = Placeholders::default();
+        let projection =
+            self.route.shown().map(|names| placeholders.projection(names.chain([VERSION])));
+        let request = placeholders.request(&self.route.table, |request| {
             request.optional_item("Key", Some(&self.key));
+            request.optional_text("ProjectionExpression", projection.as_deref());
             request.optional_boolean("ConsistentRead", Some(true));
         });
         self.session.call("GetItem", request).await?.item.as_deref().map(stored).transpose()
     }
 
-    async fn attempt(&self, write: &Write, expected: &Expected) -> Result<Response, Problem> {
+    /// `read` is the stored item, if it was read.
+    async fn attempt(
+        &self,
+        write: &mut Write,
+        expected: Expected,
+        read: Option<&Item>,
+    ) -> Result<Response, Problem> {
         let mut placeholders = Placeholders::default();
-        let condition = self.condition(write, expected, &mut placeholders);
         let (operation, item, update) = match write {
-            Write::Put(attributes) => ("PutItem", Some(self.whole(attributes)), None),
+            Write::Put(body) => {
+                self.complete(body);
+                match self.route.listed() {
+                    None => ("PutItem", Some(&*body), None),
+                    // PutItem would remove the attributes that the route hides.
+                    Some(names) => (
+                        "UpdateItem",
+                        Some(&*body),
+                        Some(Update::replacing(names, body, &mut placeholders)),
+                    ),
+                }
+            }
             Write::Patch(patch) => {
-                ("UpdateItem", None, Some(update(patch, expected, &mut placeholders)))
+                ("UpdateItem", None, Some(Update::of_patch(patch, read, &mut placeholders)))
             }
             Write::Delete => ("DeleteItem", None, None),
         };
+        let mut terms = Vec::from_iter(update.iter().flat_map(|it| it.conditions.clone()));
+        self.add_conditions(&mut terms, expected, read, &mut placeholders);
+        let is_answered = item.is_none() && update.is_some() && self.route.is_readable();
+        // A policy that limits the attributes must refuse ALL_NEW.
+        let is_returned = is_answered && self.route.attributes.is_none();
         let request = placeholders.request(&self.route.table, |request| {
-            request.optional_item("Item", item.as_ref());
-            request.optional_item("Key", item.is_none().then_some(&self.key));
-            request.optional_text("ConditionExpression", condition.as_deref());
-            request.optional_text("UpdateExpression", update.as_deref());
+            let whole = item.filter(|_| update.is_none());
+            request.optional_item("Item", whole);
+            request.optional_item("Key", whole.is_none().then_some(&self.key));
             request.optional_text(
-                "ReturnValues",
-                update.as_ref().filter(|_| self.route.is_readable()).map(|_| "ALL_NEW"),
+                "ConditionExpression",
+                (!terms.is_empty()).then(|| terms.join(" AND ")).as_deref(),
             );
+            request.optional_text(
+                "UpdateExpression",
+                update.as_ref().map(Update::expression).as_deref(),
+            );
+            request.optional_text("ReturnValues", is_returned.then_some("ALL_NEW"));
         });
-        let updated =
-            self.session.call(operation, request).await?.item.as_deref().map(stored).transpose()?;
-        Ok(item.or(updated).map_or_else(|| StatusCode::NO_CONTENT.into_response(), respond))
+        let returned = self.session.call(operation, request).await?.item;
+        let updated = match returned {
+            Some(json) => Some(stored(&json)?),
+            None if is_answered => Some(self.read_after_write().await?),
+            None => None,
+        };
+        Ok(item
+            .or(updated.as_ref())
+            .map_or_else(|| StatusCode::NO_CONTENT.into_response(), respond))
     }
 
-    /// Returns the item that a PUT stores. A declared attribute has its type, or is absent.
-    fn whole(&self, attributes: &Item) -> Item {
-        let mut item = attributes.clone();
+    async fn read_after_write(&self) -> Result<Item, Problem> {
+        self.read().await.and_then(|item| item.ok_or_else(not_found)).map_err(|problem| {
+            Problem::new(
+                problem.status,
+                format!("the patch was applied, but then: {}", problem.detail),
+            )
+        })
+    }
+
+    /// Makes a body the item that a PUT stores. A declared attribute has its type, or is absent.
+    fn complete(&self, item: &mut Item) {
         item.retain(|name, value| {
             *value != AttributeValue::Null || !self.route.types.contains_key(name)
         });
         item.extend(self.key.clone());
         item.insert(VERSION.to_owned(), new_version());
-        item
     }
 
-    fn condition(
+    fn add_conditions(
         &self,
-        write: &Write,
-        expected: &Expected,
+        terms: &mut Vec<String>,
+        expected: Expected,
+        read: Option<&Item>,
         placeholders: &mut Placeholders,
-    ) -> Option<String> {
-        let (key, value) = self.key.first_key_value()?;
-        let item = match expected {
-            Expected::Anything => return None,
-            Expected::Absent => return Some(placeholders.equals(key, None)),
-            Expected::Present => return Some(placeholders.equals(key, Some(value))),
-            Expected::Unchanged(item) => item,
+    ) {
+        let Some((key, value)) = self.key.first_key_value() else { return };
+        if expected != Expected::Anything {
+            terms.push(
+                placeholders.equals(key, Some(value).filter(|_| expected != Expected::Absent)),
+            );
+        }
+        let has_etags =
+            self.preconditions.if_match.is_some() || self.preconditions.if_none_match.is_some();
+        let Some(item) = read.filter(|_| has_etags && expected == Expected::Unchanged) else {
+            return;
         };
-        let mut names = vec![key.as_str()];
-        if let Write::Patch(patch) = write {
-            names.extend(maps_in(patch));
-        }
-        if self.preconditions.if_match.is_some() || self.preconditions.if_none_match.is_some() {
-            let others = item.keys().take(ATTRIBUTES_MAX.saturating_sub(names.len()));
-            names.extend(others.map(String::as_str).chain([VERSION]));
-        }
-        Some(
-            Vec::from_iter(names.into_iter().map(|name| placeholders.equals(name, item.get(name))))
-                .join(" AND "),
-        )
+        let names = match self.route.listed() {
+            Some(listed) => Vec::from_iter(listed),
+            None => Vec::from_iter(item.keys().map(String::as_str)),
+        };
+        let names =
+            names.into_iter().take(ATTRIBUTES_MAX.saturating_sub(terms.len())).chain([VERSION]);
+        terms.extend(names.map(|name| placeholders.equals(name, item.get(name))));
     }
 }
 
-/// Returns the attributes that a patch merges into, and does not replace.
-fn maps_in(patch: &Item) -> impl Iterator<Item = &str> {
-    patch
-        .iter()
-        .filter(|(_, value)| matches!(value, AttributeValue::M(_)))
-        .map(|(name, _)| name.as_str())
-}
-
-fn update(patch: &Item, expected: &Expected, placeholders: &mut Placeholders) -> String {
-    let (mut set, mut removed) =
-        (vec![placeholders.equals(VERSION, Some(&new_version()))], Vec::new());
-    for (name, change) in patch {
-        let old =
-            if let Expected::Unchanged(item) = expected { item.get(name).cloned() } else { None };
-        match merge(old, change) {
-            Some(value) => set.push(placeholders.equals(name, Some(&value))),
-            None => removed.push(placeholders.name(name)),
-        }
-    }
-    format!(
-        "SET {}{}{}",
-        set.join(","),
-        if removed.is_empty() { "" } else { " REMOVE " },
-        removed.join(",")
-    )
-}
-
-fn respond(item: Item) -> Response {
-    let (etag, mut body) = (etag_of(&item), Vec::new());
+fn respond(item: &Item) -> Response {
+    let (etag, mut body) = (etag_of(item), Vec::new());
     write_item(item, &mut body);
     ([(CONTENT_TYPE, "application/json"), (ETAG, &etag)], body).into_response()
 }

@@ -7,11 +7,14 @@ mod config;
 mod etag;
 mod expression;
 mod items;
+mod limits;
 mod openapi;
 mod problem;
 mod query;
+mod retype;
 mod server;
 mod session;
+mod update;
 mod values;
 
 pub use self::config::Config;

@@ -152,7 +152,7 @@ fn operation(
         .chain(failures)
         .map(|(status, text)| (*status, json!({"description": text, "content": problem})));
     let members = [
-        ("operationId", json!(format!("{verb}{}", route.path.replace('/', ".")))),
+        ("operationId", json!(format!("{verb}{}", route.path.replace('.', "~").replace('/', ".")))),
         ("summary", json!(summary)),
         ("parameters", parameters.into()),
         ("responses", successes.into_iter().chain(failures).collect()),
@@ -173,8 +173,12 @@ fn item(route: &Route, is_request: bool) -> Value {
         .filter(|(name, _)| !route.key.contains(name))
         .map(|(name, kind)| (name, schema(*kind, is_request)));
     let key = if is_request { &[] } else { route.key.as_slice() };
+    let untyped =
+        route.listed().into_iter().flatten().filter(|name| !route.types.contains_key(*name));
     let properties: Value = declared
         .chain(key.iter().map(|name| (name, schema(route.key_type(name), false))))
+        .map(|(name, schema)| (name.as_str(), schema))
+        .chain(untyped.map(|name| (name, json!({}))))
         .collect();
     json!({"type": "object", "required": key, "properties": properties})
 }

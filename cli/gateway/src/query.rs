@@ -26,12 +26,16 @@ pub(crate) async fn page(
     query: &str,
 ) -> Result<Response, Problem> {
     let answer = session.call("Query", request(route, key, query)?).await?;
-    let items = answer.items.iter().map(|item| stored(item)).collect::<Result<Vec<_>, _>>()?;
+    // One at a time, because a parsed item can take a hundred times its size.
+    let mut items = Vec::new();
+    for item in &answer.items {
+        write_item(&stored(item)?, items.push_mut(Vec::new()));
+    }
     // The cursor needs no signature: the database refuses one with another partition key.
     let cursor = answer.last_evaluated_key.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key.get()));
     let mut body = Vec::new();
     let mut page = Object::begin(&mut body);
-    write_list(items, page.member("items"), write_item);
+    write_list(items, page.member("items"), |item, out| out.extend(item));
     page.optional_text("cursor", cursor.as_deref());
     page.end();
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
@@ -84,7 +88,9 @@ fn request(route: &Route, key: &Item, query: &str) -> Result<Vec<u8>, Problem> {
             _ => return Err(Problem::bad_request("beginsWith excludes from and to")),
         });
     }
+    let projection = route.shown().map(|names| placeholders.projection(names));
     Ok(placeholders.request(&route.table, |request| {
+        request.optional_text("ProjectionExpression", projection.as_deref());
         request.optional_text("IndexName", route.index.as_deref());
         request.text("KeyConditionExpression", &terms.join(" AND "));
         request.optional_boolean("ConsistentRead", Some(route.index.is_none()));

@@ -10,10 +10,7 @@ use axum::extract::{FromRequestParts as _, Path, Request};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, get, on};
 use bytes::Bytes;
-use http::header::{
-    AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH, RETRY_AFTER,
-    X_CONTENT_TYPE_OPTIONS,
-};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, StatusCode};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -21,14 +18,14 @@ use prometheus_client::registry::Registry;
 use stator_kit::http::{ServerMetrics, ServerOptions};
 use stator_kit::task::TaskOwner;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
-use tower_http::cors::{AllowOrigin, CorsLayer};
+use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::config::{Config, Method, Route};
 use crate::etag::Preconditions;
 use crate::items::{ItemRequest, Write};
+use crate::limits::Limits;
 use crate::problem::Problem;
 use crate::session::{Sessions, Upstream};
 use crate::{openapi, query};
@@ -37,12 +34,10 @@ use crate::{openapi, query};
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The largest body arrives within this time at 150 kbit a second.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Requests in progress. Each may hold a body or a page.
-const REQUESTS_MAX: usize = 256;
 
 struct Shared {
     sessions: Arc<Sessions>,
-    in_progress: Semaphore,
+    limits: Limits,
     answered: Family<[(&'static str, String); 3], Counter>,
 }
 
@@ -60,11 +55,7 @@ pub fn serve(
     tasks: &TaskOwner,
 ) -> Registry {
     let sessions = Arc::new(Sessions::new(upstream, config.role_arn.clone()));
-    let shared = Arc::new(Shared {
-        sessions,
-        in_progress: Semaphore::new(REQUESTS_MAX),
-        answered: Family::default(),
-    });
+    let shared = Arc::new(Shared { sessions, limits: Limits::new(), answered: Family::default() });
     let mut registry = Registry::with_prefix("stator_gateway");
     registry.register("requests", "Requests on declared routes", shared.answered.clone());
     let options = ServerOptions {
@@ -115,7 +106,7 @@ fn router(config: Config, shared: &Arc<Shared>) -> Router {
             http::Method::PATCH,
             http::Method::DELETE,
         ])
-        .allow_headers([AUTHORIZATION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH])
+        .allow_headers(AllowHeaders::mirror_request())
         .expose_headers([ETAG, RETRY_AFTER])
         .max_age(Duration::from_secs(600));
     router
@@ -150,10 +141,7 @@ impl Shared {
         operation: Operation,
         request: Request,
     ) -> Result<Response, Problem> {
-        let _permit = self
-            .in_progress
-            .try_acquire()
-            .map_err(|_| Problem::new(StatusCode::TOO_MANY_REQUESTS, "the gateway is busy"))?;
+        let permit = self.limits.request()?;
         let (mut parts, body) = request.into_parts();
         let session = &self.sessions.of(&parts.headers).await?;
         let segments = Path::<Vec<String>>::from_request_parts(&mut parts, &()).await;
@@ -176,14 +164,18 @@ impl Shared {
         }
         let request =
             ItemRequest { session, route, key, preconditions: Preconditions::of(&parts.headers)? };
-        let attributes =
-            async { route.attributes(&read_json(&parts.headers, body).await?, &request.key) };
-        match method {
-            Method::Get => request.get().await,
-            Method::Put => request.write(&Write::Put(attributes.await?)).await,
-            Method::Patch => request.write(&Write::Patch(attributes.await?)).await,
-            Method::Delete => request.write(&Write::Delete).await,
-        }
+        let write = match method {
+            Method::Get => return request.get().await,
+            Method::Delete => return request.write(Write::Delete).await,
+            Method::Put => Write::Put,
+            Method::Patch => Write::Patch,
+        };
+        drop(permit);
+        let upload = self.limits.upload(session.subject())?;
+        let json = read_json(&parts.headers, body).await?;
+        drop(upload);
+        let _permits = (self.limits.request()?, self.limits.memory_for(&json).await?);
+        request.write(write(route.attributes(&json, &request.key)?)).await
     }
 }
 

@@ -46,15 +46,21 @@ pub struct Upstream {
 pub(crate) struct Sessions {
     upstream: Upstream,
     role_arn: String,
-    /// The keys for each token, by its hash, and when the token expires.
-    known: Cache<Vec<u8>, (Arc<Signer>, SystemTime)>,
+    /// The user of each token, by its hash, and when the token expires.
+    known: Cache<Vec<u8>, (Arc<User>, SystemTime)>,
+}
+
+/// What STS has answered for a token.
+struct User {
+    signer: Signer,
+    subject: String,
 }
 
 /// A caller whose token STS has accepted. It is the only way to the database.
 pub(crate) struct Session {
     sessions: Arc<Sessions>,
     token_hash: Vec<u8>,
-    signer: Arc<Signer>,
+    user: Arc<User>,
 }
 
 /// The members of answers that the gateway uses.
@@ -88,8 +94,8 @@ impl Sessions {
         })?;
         let (token_hash, now) =
             (digest(&SHA256, token.as_bytes()).as_ref().to_vec(), self.upstream.clock.now());
-        let signer = match self.known.get(&token_hash) {
-            Some((signer, expires)) if now < expires => signer,
+        let user = match self.known.get(&token_hash) {
+            Some((user, expires)) if now < expires => user,
             _ => {
                 let expires = expiry_of(token)
                     .ok_or_else(|| unauthorized("the token is not a JWT with the claim exp"))?;
@@ -99,20 +105,16 @@ impl Sessions {
                         now.duration_since(expires).unwrap_or_default().as_secs()
                     )));
                 }
-                let signer = Arc::new(Signer::new(
-                    self.assume_role(token).await?,
-                    &self.upstream.region,
-                    "dynamodb",
-                ));
-                self.known.insert(token_hash.clone(), (Arc::clone(&signer), expires));
-                signer
+                let user = Arc::new(self.assume_role(token).await?);
+                self.known.insert(token_hash.clone(), (Arc::clone(&user), expires));
+                user
             }
         };
-        Ok(Session { sessions: Arc::clone(self), token_hash, signer })
+        Ok(Session { sessions: Arc::clone(self), token_hash, user })
     }
 
-    async fn assume_role(&self, token: &str) -> Result<AccessKey, Problem> {
-        let Upstream { http, sts_endpoint, clock, .. } = &self.upstream;
+    async fn assume_role(&self, token: &str) -> Result<User, Problem> {
+        let Upstream { http, sts_endpoint, clock, region, .. } = &self.upstream;
         let unavailable = |cause: &str| {
             Problem::upstream(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -137,9 +139,15 @@ impl Sessions {
                 ["AccessKeyId", "SecretAccessKey", "SessionToken"]
                     .map(|name| xml::text(&text, name))
         {
-            return Ok(AccessKey {
+            let key = AccessKey {
                 session_token: Some(Secret::new(session)),
                 ..AccessKey::new(id, secret)
+            };
+            let subject = ["Provider", "SubjectFromWebIdentityToken"]
+                .map(|name| xml::text(&text, name).unwrap_or_default());
+            return Ok(User {
+                signer: Signer::new(key, region, "dynamodb"),
+                subject: subject.join(" "),
             });
         }
         let ErrorBody { code, message } = ErrorBody::parse(answer.body());
@@ -158,6 +166,11 @@ impl Sessions {
 }
 
 impl Session {
+    /// Returns a text that is the same for all tokens of one user.
+    pub(crate) fn subject(&self) -> &str {
+        &self.user.subject
+    }
+
     /// Calls an operation once. A failed condition gives 412.
     pub(crate) async fn call(&self, operation: &str, body: Vec<u8>) -> Result<Answer, Problem> {
         let Upstream { http, endpoint, clock, .. } = &self.sessions.upstream;
@@ -171,9 +184,15 @@ impl Session {
         let request = Request::post(format!("{endpoint}/"))
             .header(CONTENT_TYPE, AMZ_JSON)
             .header("x-amz-target", format!("DynamoDB_20120810.{operation}"));
-        let answer =
-            signed::send(http, request, body.into(), Some(&self.signer), clock.now(), CALL_TIMEOUT)
-                .await;
+        let answer = signed::send(
+            http,
+            request,
+            body.into(),
+            Some(&self.user.signer),
+            clock.now(),
+            CALL_TIMEOUT,
+        )
+        .await;
         let answer = answer.map_err(|error| unavailable(&with_causes(&error)))?;
         if answer.status().is_success() {
             return serde_json::from_slice(answer.body())

@@ -5,10 +5,10 @@ use base64::prelude::BASE64_STANDARD_NO_PAD;
 use http::StatusCode;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
-use stator_exchange::{parse_plain_value, write_plain_item};
+use stator_exchange::{parse_plain_value, write_plain_value};
 use stator_model::AttributeValue::{self, B, Bool, Bs, L, M, N, Ns, Null, S, Ss};
 use stator_model::Item;
-use stator_model::json::parse_item;
+use stator_model::json::{Object, parse_item};
 
 use crate::config::{AttributeType as Type, Route};
 use crate::etag::VERSION;
@@ -55,6 +55,11 @@ impl Route {
                         "the attribute {VERSION} is reserved"
                     )));
                 }
+                None if !self.shows(&name) => {
+                    return Err(Problem::bad_request(format!(
+                        "this route has no attribute {name:?}"
+                    )));
+                }
                 None => drop(item.insert(name, value)),
             }
         }
@@ -69,9 +74,12 @@ pub(crate) fn stored(json: &RawValue) -> Result<Item, Problem> {
 }
 
 /// Appends an item as callers see it.
-pub(crate) fn write_item(mut item: Item, out: &mut Vec<u8>) {
-    item.remove(VERSION);
-    write_plain_item(&item, out);
+pub(crate) fn write_item(item: &Item, out: &mut Vec<u8>) {
+    let mut object = Object::begin(out);
+    for (name, value) in item.iter().filter(|(name, _)| *name != VERSION) {
+        write_plain_value(value, object.member(name));
+    }
+    object.end();
 }
 
 /// Applies a JSON merge patch (RFC 7396) to a value. `None` stands for an absent value.
@@ -88,7 +96,12 @@ pub(crate) fn merge(
     Some(M(members))
 }
 
-fn convert(name: &str, value: AttributeValue, kind: Type) -> Result<AttributeValue, Problem> {
+/// Gives the value of the attribute `name` a declared type.
+pub(crate) fn convert(
+    name: &str,
+    value: AttributeValue,
+    kind: Type,
+) -> Result<AttributeValue, Problem> {
     let text = |value| if let S(text) = value { Some(text) } else { None };
     let number = |value| if let N(number) = value { Some(number) } else { None };
     // Both alphabets, because a path cannot have a slash.
