@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, bail};
 use http::Uri;
 use stator_admin_api::{ADMIN_SERVICE_NAME, Commands};
 use stator_client::credentials::{
-    Credentials, Profiles, Source, configured_endpoint, default_source, region,
+    Credentials, Profiles, Side, Source, configured_ca_file, configured_endpoint, default_source,
+    named_source, profile_of_environment, region,
 };
 use stator_client::{Client, Patience, is_https};
 use stator_kit::http::{ClientOptions, HttpClient, Proxies};
@@ -68,12 +69,20 @@ impl Target {
         invocation: Invocation,
         tasks: TaskOwner,
     ) -> Result<Self> {
+        if !invocation.has_typed_profile {
+            connection.profile = profile_of_environment();
+        }
         let installation = if Self::is_on_kubernetes(&connection, invocation) {
             Some(Installation::find(&connection.kubernetes).await?)
         } else {
+            let (profiles, profile) = (Profiles::of_home()?, connection.profile.as_deref());
             if !invocation.has_typed_endpoint {
-                connection.endpoint =
-                    configured_endpoint(&Profiles::of_home()?, connection.profile.as_deref());
+                connection.endpoint = configured_endpoint(&profiles, profile);
+            }
+            if let Some(file) =
+                configured_ca_file(&profiles, profile).filter(|_| !invocation.has_ca_file)
+            {
+                connection.ca_file = file;
             }
             None
         };
@@ -109,7 +118,7 @@ impl Target {
         let needs_tls = [&api.url, &admin.url].iter().any(|url| is_https(url))
             || self.source().is_ok_and(|source| source.needs_tls());
         let tls = needs_tls.then(|| ReloadingClientConfig::trusting(ca_file));
-        let tls = tls.transpose().context("the CA certificates of --ca-file or AWS_CA_BUNDLE")?;
+        let tls = tls.transpose().context("the CA certificates of --ca-file or AWS_CA_BUNDLE, or of ca_bundle or REQUESTS_CA_BUNDLE")?;
         let options =
             ClientOptions { tls, proxies: Proxies::of_environment(), ..ClientOptions::default() };
         let http = HttpClient::new(options, &self.tasks);
@@ -169,9 +178,12 @@ impl Target {
         let Invocation { has_typed_key, has_typed_profile, .. } = self.invocation;
         let folder = key_folder(KEY_FOLDER).filter(|_| !has_typed_key);
         let given = folder.or_else(|| key.clone().access_key().map(Source::Fixed));
-        match given.filter(|_| has_typed_key || !has_typed_profile) {
-            Some(given) => Ok(given),
-            None => {
+        match (given.filter(|_| has_typed_key || !has_typed_profile), profile) {
+            (Some(given), _) => Ok(given),
+            (None, Some(name)) if has_typed_profile => {
+                named_source(&Profiles::of_home()?, name, Side::Own)
+            }
+            (None, _) => {
                 let endpoint = endpoint.parse().unwrap_or_default();
                 default_source(&Profiles::of_home()?, profile.as_deref(), &endpoint)
             }

@@ -1,20 +1,20 @@
 //! Who calls: access keys, Regions and endpoints from the places where AWS tools keep them.
 
+mod files;
 mod profile;
 mod provider;
 mod source;
 mod sts;
 
-use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use http::Uri;
-use stator_kit::sigv4::{AccessKey, Secret};
-use stator_kit::text::read;
+use stator_kit::sigv4::AccessKey;
 
+pub use self::files::Profiles;
 pub use self::profile::Side;
 pub use self::provider::Provider;
 pub use self::source::Source;
@@ -44,96 +44,31 @@ impl From<Source> for Credentials {
     }
 }
 
-/// The profiles of the files `credentials` and `config`: settings by their names.
-#[derive(Debug, Default)]
-pub struct Profiles {
-    by_name: BTreeMap<String, BTreeMap<String, String>>,
+/// Returns the profile that the variables name, in botocore's order.
+#[must_use]
+pub fn profile_of_environment() -> Option<String> {
+    variable("AWS_DEFAULT_PROFILE").or_else(|| variable("AWS_PROFILE"))
 }
 
-impl Profiles {
-    /// Reads the files in the home folder, or where AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE say. They may be missing.
-    ///
-    /// # Errors
-    /// A file exists and cannot be read.
-    pub fn of_home() -> Result<Self> {
-        let home = env::var_os("HOME").or_else(|| env::var_os("USERPROFILE")).map(PathBuf::from);
-        let mut profiles = Self::default();
-        for (variable, name) in
-            [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")]
-        {
-            let told = env::var_os(variable).map(PathBuf::from);
-            let usual = || home.as_ref().map(|home| home.join(".aws").join(name));
-            let Some(path) = told.or_else(usual).filter(|path| path.is_file()) else { continue };
-            let text = read(&path, FILE_BYTES_MAX).with_context(|| path.display().to_string())?;
-            profiles.add(&text);
-        }
-        Ok(profiles)
-    }
-
-    /// Adds the settings of an INI file. In `config` a profile is called `profile NAME`, in `credentials` just `NAME`.
-    /// A setting that is indented under `dynamodb =` gets the name `dynamodb.SETTING`.
-    fn add(&mut self, text: &str) {
-        let mut name = None;
-        let mut parent: Option<(usize, String)> = None;
-        // Some editors end lines with CR alone.
-        for line in text.split(['\n', '\r']) {
-            let indent = line.len() - line.trim_start().len();
-            let line = line.trim();
-            if let Some(section) = line.strip_prefix('[').and_then(|rest| rest.split(']').next()) {
-                parent = None;
-                let section = section.trim();
-                let plain = section.strip_prefix("profile ").unwrap_or(section).trim();
-                name = Some(plain.trim_matches('"').to_owned());
-            } else if let (Some(name), Some((key, value))) = (&name, line.split_once('='))
-                && !line.starts_with(['#', ';'])
-            {
-                let profile = self.by_name.entry(name.clone()).or_default();
-                let (mut key, value) = (key.trim().to_ascii_lowercase(), value.trim());
-                match &parent {
-                    Some((outer, parent)) if indent > *outer => key = format!("{parent}.{key}"),
-                    _ => parent = value.is_empty().then(|| (indent, key.clone())),
-                }
-                profile.insert(key, value.to_owned());
-            }
-        }
-    }
-
-    fn setting(&self, profile: Option<&str>, key: &str) -> Option<&str> {
-        let profile = self.by_name.get(profile.unwrap_or(DEFAULT_PROFILE))?;
-        profile.get(key).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    fn key(&self, profile: &str) -> Option<AccessKey> {
-        let setting = |key| self.setting(Some(profile), key);
-        let key = AccessKey::new(setting("aws_access_key_id")?, setting("aws_secret_access_key")?);
-        Some(AccessKey { session_token: setting("aws_session_token").map(Secret::new), ..key })
-    }
-
-    /// Returns the endpoint that the profile names for `service`, or for all services.
-    fn endpoint(&self, profile: Option<&str>, service: &str) -> Option<String> {
-        let of_service = || {
-            let section = format!("services {}", self.setting(profile, "services")?);
-            self.setting(Some(&section), &format!("{service}.endpoint_url"))
-        };
-        of_service().or_else(|| self.setting(profile, "endpoint_url")).map(str::to_owned)
-    }
-}
-
-/// Returns the source of keys if no flag or variable has one: the named profile, or else a web identity, the default profile, the
-/// container's endpoint, or any key for a node on this machine, which in `dev` asks for none.
+/// Returns the source of keys if no flag names a key or a profile, and no variable has a key. The first of these counts: the role of
+/// the profile, a web identity, the profile's other settings, the container's endpoint. `profile` is the one that the variables name.
+/// Without one, a node on this machine gets any key, because `dev` asks for none.
 ///
 /// # Errors
-/// There is no key for an endpoint that will want one, or a profile without credentials was asked for.
+/// There is no key for an endpoint that will want one, or the profile has no credentials.
 pub fn default_source(
     profiles: &Profiles,
     profile: Option<&str>,
     endpoint: &Uri,
 ) -> Result<Source> {
+    if let Some(role) = Source::of_web_identity()
+        && profiles.setting(profile, "role_arn").is_none()
+        && profile.is_none_or(|name| profiles.has(name))
+    {
+        return Ok(role);
+    }
     if let Some(profile) = profile {
         return named_source(profiles, profile, Side::Own);
-    }
-    if let Some(role) = Source::of_web_identity() {
-        return Ok(role);
     }
     let source = profiles.source(DEFAULT_PROFILE, Side::Own)?;
     // `dev` asks for no key, so an expired login for Amazon in the default profile must not keep anybody from it.
@@ -151,16 +86,16 @@ pub fn default_source(
     }
 }
 
-/// Returns the source of the keys of a profile that was asked for by name.
+/// Returns the source of the keys of a profile that was asked for by name. One without credentials gets those of the container.
 ///
 /// # Errors
 /// The profile has no credentials, or invalid settings.
 pub fn named_source(profiles: &Profiles, profile: &str, side: Side) -> Result<Source> {
     ensure!(
-        profiles.by_name.contains_key(profile),
+        profiles.has(profile),
         "there is no profile {profile:?} in the files `credentials` and `config` of the AWS CLI"
     );
-    profiles.source(profile, side)?.with_context(|| {
+    profiles.source(profile, side)?.or_else(Source::of_container).with_context(|| {
         format!(
             "the profile {profile:?} has no aws_access_key_id and aws_secret_access_key, and no role, SSO session or credential_process"
         )
@@ -192,6 +127,12 @@ pub fn configured_endpoint(profiles: &Profiles, profile: Option<&str>) -> String
         .unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
 }
 
+/// Returns the CA certificates if neither a flag nor `AWS_CA_BUNDLE` names any, in botocore's order.
+#[must_use]
+pub fn configured_ca_file(profiles: &Profiles, profile: Option<&str>) -> Option<PathBuf> {
+    profiles.ca_bundle(profile).or_else(|| variable("REQUESTS_CA_BUNDLE").map(PathBuf::from))
+}
+
 fn variable(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -201,12 +142,10 @@ mod tests {
     use super::*;
 
     fn profiles() -> Profiles {
-        let mut profiles = Profiles::default();
-        profiles.add("[default]\r\nregion = eu-west-1\r\n[profile work]\r\nregion=eu-north-1\r\n");
-        profiles.add(
+        Profiles::parse(
             "# keys\n[default]\naws_access_key_id = A\naws_secret_access_key = a=b\n\n[work]\n; none\n",
-        );
-        profiles
+            "[default]\r\nregion = eu-west-1\r\n[profile work]\r\nregion=eu-north-1\r\n",
+        )
     }
 
     #[test]
@@ -234,11 +173,23 @@ mod tests {
 
     #[test]
     fn a_nested_setting_belongs_to_its_parent() {
-        let mut profiles = Profiles::default();
-        profiles.add("[default]\n endpoint_url = a\n s3 =\n   endpoint_url = b\n region = c\n");
+        let profiles = Profiles::parse(
+            "",
+            "[default]\n endpoint_url = a\n s3 =\n   endpoint_url = b\n region = c\n",
+        );
         let found =
             ["endpoint_url", "s3.endpoint_url", "region"].map(|key| profiles.setting(None, key));
         assert_eq!(found, [Some("a"), Some("b"), Some("c")]);
+    }
+
+    #[test]
+    fn a_misnamed_section_counts_only_without_a_proper_one() {
+        let profiles = Profiles::parse(
+            "[profile a]\nregion=1\n[b]\n",
+            "[b]\nregion=2\n[profile my work]\nregion=3",
+        );
+        let regions = ["a", "b", "my work"].map(|name| profiles.setting(Some(name), "region"));
+        assert_eq!(regions, [Some("1"), None, Some("3")]);
     }
 
     #[test]

@@ -27,10 +27,10 @@ pub struct Connection {
     /// The Region to sign for. Default: AWS_REGION, AWS_DEFAULT_REGION, the profile, us-east-1.
     #[arg(long, global = true)]
     pub region: Option<String>,
-    /// A profile of ~/.aws/credentials and ~/.aws/config. The flag takes precedence over an access key in the environment; the variable does not.
+    /// A profile of ~/.aws/credentials and ~/.aws/config. The flag takes precedence over an access key in the environment; the variable does not. AWS_DEFAULT_PROFILE takes precedence over AWS_PROFILE.
     #[arg(long, global = true, env = "AWS_PROFILE")]
     pub profile: Option<String>,
-    /// CA certificates (PEM) to verify the endpoint against.
+    /// CA certificates (PEM) to verify the endpoint against; also read from the profile's ca_bundle and REQUESTS_CA_BUNDLE.
     #[arg(
         long,
         global = true,
@@ -79,6 +79,8 @@ pub struct Invocation {
     pub has_typed_key: bool,
     /// Whether `--profile` is on the command line.
     pub has_typed_profile: bool,
+    /// Whether `--ca-file` or its variable is set.
+    pub has_ca_file: bool,
 }
 
 impl Invocation {
@@ -90,6 +92,7 @@ impl Invocation {
             has_typed_admin: is_typed("admin"),
             has_typed_key: is_typed("aws_access_key_id"),
             has_typed_profile: is_typed("profile"),
+            has_ca_file: matches.value_source("ca_file") != Some(ValueSource::DefaultValue),
         }
     }
 }

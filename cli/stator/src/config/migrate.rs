@@ -143,7 +143,7 @@ pub struct SourceOptions {
     /// Call the source with the role in AWS_ROLE_ARN. The target then needs an access key.
     #[arg(long, conflicts_with = "source_profile")]
     pub source_web_identity: bool,
-    /// CA certificates (PEM) to verify the source against.
+    /// CA certificates (PEM) to verify the source against; also read from the ca_bundle of --source-profile.
     #[arg(long, value_name = "FILE", default_value = stator_kit::tls::SYSTEM_CA_FILE)]
     pub source_ca_file: PathBuf,
 }

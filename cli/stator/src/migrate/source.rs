@@ -1,6 +1,7 @@
 //! The clients of a migration's source. They share neither the target's key nor its CA.
 
 use std::env;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
@@ -11,7 +12,7 @@ use stator_kit::clock::SharedClock;
 use stator_kit::http::{ClientOptions, HttpClient, Proxies};
 use stator_kit::sigv4::{AccessKeyArgs, Secret};
 use stator_kit::task::TaskOwner;
-use stator_kit::tls::ReloadingClientConfig;
+use stator_kit::tls::{ReloadingClientConfig, SYSTEM_CA_FILE};
 
 use crate::config::SourceOptions;
 use crate::target::{address, key_folder};
@@ -29,8 +30,17 @@ pub(super) fn clients(
     };
     let keys = keys(options, &api.parse()?)?;
     let needs_tls = [&api, &streams].iter().any(|url| is_https(url)) || keys.needs_tls();
-    let tls = needs_tls.then(|| ReloadingClientConfig::trusting(&options.source_ca_file));
-    let tls = tls.transpose().context("the CA certificates of --source-ca-file")?;
+    let of_profile = match &options.source_profile {
+        Some(name) if options.source_ca_file == Path::new(SYSTEM_CA_FILE) => {
+            Profiles::of_home()?.ca_bundle(Some(name))
+        }
+        _ => None,
+    };
+    let ca_file = of_profile.as_ref().unwrap_or(&options.source_ca_file);
+    let tls = needs_tls.then(|| ReloadingClientConfig::trusting(ca_file));
+    let tls = tls
+        .transpose()
+        .context("the CA certificates of --source-ca-file, or of the profile's ca_bundle")?;
     let http =
         ClientOptions { tls, proxies: Proxies::of_environment(), ..ClientOptions::default() };
     let (http, credentials) = (HttpClient::new(http, tasks), Credentials::from(keys));

@@ -9,7 +9,7 @@ use super::{DEFAULT_REGION, Profiles, Source, variable};
 /// The longest chain of roles. It also ends a circle of `source_profile`.
 const CHAIN_MAX: usize = 8;
 /// With one of these settings, only the AWS CLI can get the profile's keys.
-const FOR_THE_CLI: [&str; 4] = ["sso_session", "sso_start_url", "login_session", "mfa_serial"];
+const FOR_THE_CLI: [&str; 3] = ["sso_session", "sso_start_url", "login_session"];
 
 /// For which endpoint a profile is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,10 @@ impl Profiles {
         let setting = |key| self.setting(Some(name), key);
         let program = |command| Source::Program { command, hides_endpoints: side == Side::Other };
         let has_key = self.key(name).is_some();
+        // A profile that another one names as its source gives its own key, if it has one.
+        let role_arn = setting("role_arn").filter(|_| depth == CHAIN_MAX || !has_key);
         if FOR_THE_CLI.iter().any(|key| setting(key).is_some())
+            || (role_arn.is_some() && setting("mfa_serial").is_some())
             || setting("credential_source")
                 .is_some_and(|it| it.eq_ignore_ascii_case("Ec2InstanceMetadata"))
         {
@@ -48,14 +51,13 @@ impl Profiles {
             ];
             return Ok(Some(program(words.map(str::to_owned).into())));
         }
-        // A profile that another one names as its source gives its own key, if it has one.
-        if let Some(arn) = setting("role_arn").filter(|_| depth == CHAIN_MAX || !has_key) {
+        if let Some(arn) = role_arn {
             return Ok(Some(Source::Role(Box::new(self.role(name, arn, side, depth)?))));
         }
-        if has_key {
-            return Ok(Some(Source::Profile(name.to_owned())));
+        match setting("credential_process") {
+            Some(line) if !self.has_key_in_credentials(name) => words(line).map(program).map(Some),
+            _ => Ok(has_key.then(|| Source::Profile(name.to_owned()))),
         }
-        setting("credential_process").map(|line| words(line).map(program)).transpose()
     }
 
     fn role(&self, name: &str, arn: &str, side: Side, depth: usize) -> Result<Role> {
@@ -108,7 +110,7 @@ impl Profiles {
 }
 
 /// Splits a command line as the AWS CLI does: with quotes and backslashes, and without a shell's expansions.
-fn words(line: &str) -> Result<Vec<String>> {
+pub(super) fn words(line: &str) -> Result<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut characters = line.chars().peekable();
     while let Some(next) = characters.next() {
@@ -146,10 +148,8 @@ mod tests {
                 _ => "another".to_owned(),
             }
         }
-        let mut profiles = Profiles::default();
-        profiles.add(&format!(
-            "[keys]\raws_access_key_id=a\raws_secret_access_key=b\r[profile p]\n{config}"
-        ));
+        let keys = "[keys]\raws_access_key_id=a\raws_secret_access_key=b\rcredential_process=x\r";
+        let profiles = Profiles::parse(keys, &format!("[profile p]\n{config}"));
         match profiles.source("p", Side::Other) {
             Ok(source) => source.as_ref().map(text).unwrap_or_default(),
             Err(error) => format!("{error:#}"),
@@ -161,7 +161,8 @@ mod tests {
         let own_key = "aws_access_key_id=a\naws_secret_access_key=b";
         for (config, expected) in [
             ("region=x", ""),
-            (&format!("{own_key}\ncredential_process=x"), "key of p"),
+            (&format!("{own_key}\ncredential_process=x"), "x"),
+            (&format!("{own_key}\nmfa_serial=m"), "key of p"),
             (r#"credential_process="/my tools/get" a\ b '' "c\d""#, r"/my tools/get|a b||c\d"),
             ("sso_session=s", "aws|configure|export-credentials|--format|process|--profile|p"),
             (

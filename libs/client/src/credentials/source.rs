@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::{Request, Uri};
+use http::{Request, StatusCode, Uri};
 use jiff::Timestamp;
 use serde::Deserialize;
 use stator_kit::http::HttpClient;
@@ -15,7 +15,7 @@ use stator_kit::task::boxed;
 use stator_kit::text::{self, read, trimmed};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::provider::Session;
 use super::sts::Role;
@@ -24,6 +24,9 @@ use crate::{ATTEMPT_MAX, CallError, is_https};
 
 /// Long enough for a person to answer a prompt.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(300);
+/// As in botocore. An agent may be starting, or limit its rate.
+const CONTAINER_ATTEMPTS: usize = 3;
+const CONTAINER_PAUSE: Duration = Duration::from_secs(1);
 /// The agent of ECS, to which a relative URI refers.
 const ECS_AGENT: &str = "169.254.170.2";
 /// The agents of ECS and EKS Pod Identity. Only these and loopback addresses get a token without TLS.
@@ -166,7 +169,20 @@ async fn ask_container(url: &str, http: &HttpClient) -> Result<Session, CallErro
     let request =
         token.iter().fold(Request::get(url), |it, token| it.header("authorization", token));
     let request = request.body(Bytes::new()).map_err(|_| failed("has an invalid URL or token"))?;
-    let answer = http.send(request, Instant::now() + ATTEMPT_MAX).await;
+    let until = Instant::now() + ATTEMPT_MAX;
+    let mut answer = http.send(request.clone(), until).await;
+    for _ in 1..CONTAINER_ATTEMPTS {
+        let may_pass = |status: StatusCode| {
+            status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+        };
+        if answer.as_ref().is_ok_and(|it| !may_pass(it.status()))
+            || Instant::now() + CONTAINER_PAUSE >= until
+        {
+            break;
+        }
+        sleep(CONTAINER_PAUSE).await;
+        answer = http.send(request.clone(), until).await;
+    }
     let answer = answer.map_err(|error| super::sts::unreachable(url, &error))?;
     if !answer.status().is_success() {
         return Err(failed(&format!("answers {}", answer.status())));

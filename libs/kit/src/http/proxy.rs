@@ -16,7 +16,14 @@ const LOCAL_DOMAINS: [&str; 3] = [".localhost", ".svc", ".cluster.local"];
 
 /// Chooses the proxy for a URL. The default uses none.
 #[derive(Clone, Debug, Default)]
-pub struct Proxies(Option<Arc<Matcher>>);
+pub struct Proxies(Option<Arc<Rules>>);
+
+#[derive(Debug)]
+struct Rules {
+    matcher: Matcher,
+    /// The entries of `NO_PROXY` in lower case. The matcher ignores those with a port.
+    exempt: Vec<String>,
+}
 
 /// The proxy for one URL.
 pub(super) struct Proxy {
@@ -26,15 +33,42 @@ pub(super) struct Proxy {
 }
 
 impl Proxies {
-    /// Reads the variables, in upper or lower case. Loopback addresses and the names of Kubernetes Services never use a proxy.
+    /// Reads the variables. As in botocore and curl, a name in lower case takes precedence.
+    /// Loopback addresses and the names of Kubernetes Services never use a proxy.
     #[must_use]
     pub fn of_environment() -> Self {
-        Self(Some(Arc::new(Matcher::from_env())))
+        Self::of_variables(|name| std::env::var(name).ok())
+    }
+
+    fn of_variables(lookup: impl Fn(&str) -> Option<String>) -> Self {
+        // Under CGI, a client's header `Proxy` arrives as `HTTP_PROXY`.
+        let is_cgi = lookup("REQUEST_METHOD").is_some();
+        let variable = |name: &str| {
+            let upper = || lookup(&name.to_uppercase()).filter(|_| !is_cgi || name != "http_proxy");
+            lookup(name).or_else(upper).unwrap_or_default()
+        };
+        let no_proxy = variable("no_proxy").to_ascii_lowercase();
+        let exempt = Vec::from_iter(
+            no_proxy.split(',').map(|entry| entry.trim().trim_start_matches('.').to_owned()),
+        );
+        // The matcher applies `*` only to names.
+        if exempt.iter().any(|entry| entry == "*") {
+            return Self(None);
+        }
+        let builder = Matcher::builder().all(variable("all_proxy")).no(no_proxy);
+        let matcher = builder.http(variable("http_proxy")).https(variable("https_proxy")).build();
+        Self(Some(Arc::new(Rules { matcher, exempt })))
     }
 
     pub(super) fn of(&self, uri: &Uri) -> Option<Proxy> {
-        let found =
-            self.0.as_ref()?.intercept(uri).filter(|_| !uri.host().is_some_and(is_local))?;
+        let Rules { matcher, exempt } = &**self.0.as_ref()?;
+        let found = matcher.intercept(uri).filter(|_| !uri.host().is_some_and(is_local))?;
+        if let (Some(host), Some(port)) = (uri.host(), uri.port_u16()) {
+            let address = format!(".{}:{port}", host.to_ascii_lowercase());
+            if exempt.iter().any(|entry| address.ends_with(&format!(".{entry}"))) {
+                return None;
+            }
+        }
         Some(Proxy { uri: found.uri().clone(), authorization: found.basic_auth().cloned() })
     }
 }
@@ -95,8 +129,31 @@ mod tests {
     use super::*;
 
     fn proxies() -> Proxies {
-        let matcher = Matcher::builder().all("http://ann:secret@proxy.test:3128").no("inner.test");
-        Proxies(Some(Arc::new(matcher.build())))
+        of("ALL_PROXY=http://ann:secret@proxy.test:3128 NO_PROXY=inner.test")
+    }
+
+    fn of(variables: &str) -> Proxies {
+        let pairs = || variables.split(' ').filter_map(|pair| pair.split_once('='));
+        Proxies::of_variables(|name| {
+            pairs().find(|(it, _)| *it == name).map(|(_, it)| it.to_owned())
+        })
+    }
+
+    #[test]
+    fn the_variables_have_the_precedence_and_the_exemptions_of_botocore() {
+        for (variables, url, expected) in [
+            ("HTTP_PROXY=upper http_proxy=lower", "http://db.test", Some("lower")),
+            ("HTTP_PROXY=upper http_proxy=", "http://db.test", None),
+            ("HTTP_PROXY=upper REQUEST_METHOD=GET", "http://db.test", None),
+            ("HTTP_PROXY=p NO_PROXY=*", "http://10.0.0.1:8000", None),
+            ("HTTP_PROXY=p NO_PROXY=db.test no_proxy=other.test", "http://db.test", Some("p")),
+            ("HTTP_PROXY=p NO_PROXY=a,.DB.test:8000", "http://a.db.test:8000", None),
+            ("HTTP_PROXY=p NO_PROXY=db.test:8000", "http://db.test:8001", Some("p")),
+            ("HTTP_PROXY=p NO_PROXY=10.0.0.1:8000", "http://110.0.0.1:8000", Some("p")),
+        ] {
+            let proxy = of(variables).of(&Uri::from_static(url));
+            assert_eq!(proxy.as_ref().and_then(|it| it.uri.host()), expected, "{variables}");
+        }
     }
 
     #[test]
