@@ -16,6 +16,7 @@ mod search;
 mod segment;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::sync::Arc;
 
@@ -23,20 +24,19 @@ use stator_core::Cluster;
 use stator_core::room::Room;
 use stator_replication::GroupId;
 use stator_throughput::Throughput;
-use tokio::sync::Semaphore;
 
 use self::cache::Cache;
 pub use self::metrics::VectorMetrics;
 pub use self::routed::SEARCH_TIMEOUT;
 pub use self::search::Search;
+use self::turns::Turns;
 
 /// The room that answers SearchVectors.
 pub struct Vectors {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
     cache: Arc<Cache>,
-    /// One permit for each processor, so that searches cannot take all blocking threads.
-    scans: Arc<Semaphore>,
+    turns: Turns,
 }
 
 impl Vectors {
@@ -51,9 +51,7 @@ impl Vectors {
             cluster: Arc::clone(cluster),
             throughput: Arc::clone(throughput),
             cache: Arc::new(Cache::new(cache_bytes, metrics)),
-            scans: Arc::new(Semaphore::new(
-                std::thread::available_parallelism().map_or(1, usize::from),
-            )),
+            turns: Turns::new(std::thread::available_parallelism().map_or(1, usize::from)),
         })
     }
 }

@@ -10,6 +10,7 @@ pub struct VectorMetrics {
     pub(crate) cache_bytes: Gauge,
     pub(crate) cache_full: Counter,
     pub(crate) entries_read: Counter,
+    pub(crate) exact_scans: Counter,
 }
 
 impl VectorMetrics {
@@ -31,6 +32,11 @@ impl VectorMetrics {
             "vector_entries_read",
             "Entries that searches read from the engine",
             metrics.entries_read.clone(),
+        );
+        registry.register(
+            "vector_exact_scans",
+            "Times that a search read a whole range, because its codes left too many candidates",
+            metrics.exact_scans.clone(),
         );
         metrics
     }

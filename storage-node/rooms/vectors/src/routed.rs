@@ -21,7 +21,7 @@ use stator_model::operations::{Authorized, SearchVectorsRequest};
 use stator_replication::GroupId;
 use stator_table::keys::{StorageId, position_of_key};
 use stator_table::{StoredItem, TableKey};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::scan::{Best, Scan};
 use crate::{Search, Vectors};
@@ -165,8 +165,10 @@ impl Routed for RoutedSlice<'_> {
         let Self { vectors, search, partition, .. } = *self;
         let Some(range) = search.range_in(partition) else { return Ok(Searched::default()) };
         let local = cluster.local_group(partition.group_id)?;
-        let permit = timeout_at(deadline, Arc::clone(&vectors.scans).acquire_owned()).await;
-        let permit = permit.map_err(|_| Refusal::NotExecuted)?;
+        // The answer must reach the router before its deadline.
+        let latest = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
+        let turn = vectors.turns.take(&search.table.row.name, latest).await;
+        let turn = turn.map_err(|error| Refusal::api(&error))?;
         let check = || {
             local.check_readable()?;
             check_whole(
@@ -191,7 +193,7 @@ impl Routed for RoutedSlice<'_> {
         };
         let after = self.after.clone();
         let searched = blocking::spawn(move || {
-            let _permit = permit;
+            let _turn = turn;
             scan.run(after)
         });
         let searched = searched.await.map_err(|_| Refusal::NotExecuted)?;

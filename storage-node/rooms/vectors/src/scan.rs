@@ -1,6 +1,7 @@
 //! One time slice of a search in one partition, on a blocking thread.
 //!
 //! A small range is scored exactly. A larger one gets a segment, which searches load as far as time and memory allow.
+//! Only the first slice uses the codes. The others go on where the codes end, or scan the range if the codes cannot tell its entries apart.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,10 +17,12 @@ use tokio::time::Instant;
 
 use crate::cache::{Cache, SegmentId, Watched};
 use crate::search::{Point, Search};
-use crate::segment::{Loaded, Segment};
+use crate::segment::{Candidates, Loaded, Segment};
 
 /// The entries between two checks of time and memory. A range with fewer needs no codes.
 pub(crate) const STEP: usize = 256;
+/// A segment that is further behind a search does not hold it up.
+const CATCH_UP_STEPS: usize = 2;
 /// A watch remembers keys of a quarter of its segment's size, within these limits. After more writes the segment is loaded again.
 const WATCH_BYTES_MIN: usize = 16 << 10;
 const WATCH_BYTES_MAX: usize = 1 << 20;
@@ -41,6 +44,16 @@ pub(crate) struct Best {
     count: usize,
 }
 
+/// How far a segment has got, compared with the search that loads it.
+enum Load {
+    /// It has been loaded up to here, and the search has scored those entries.
+    Reached(Loaded),
+    /// It already has the search's next entries.
+    Ahead,
+    /// It has no room, or is far behind.
+    Stopped,
+}
+
 impl Scan {
     /// Searches the range. Earlier slices have covered the keys up to `after`.
     pub(crate) fn run(&self, after: Option<Bytes>) -> Result<Searched, Refusal> {
@@ -51,15 +64,27 @@ impl Scan {
             let sample = self.score_step(&mut covered, &mut best)?;
             watched = (covered != Loaded::All).then(|| self.new_segment(&sample)).flatten();
         }
-        if let Some(watched) = watched {
-            let segment = self.current(&watched)?;
-            if segment.loaded > covered {
-                self.score_candidates(&segment, &mut best)?;
+        if let Some(watched) = watched.as_ref().filter(|_| covered == Loaded::Nothing) {
+            let segment = self.current(watched)?;
+            if self.score_candidates(&segment, &mut best)? {
                 covered = segment.loaded.clone();
+            } else {
+                self.cache.metrics.exact_scans.inc();
             }
         }
         while covered != Loaded::All {
-            self.score_step(&mut covered, &mut best)?;
+            if let Some(loading) = &watched {
+                match self.load_beyond(&covered, loading, &mut best)? {
+                    Load::Reached(loaded) => covered = loaded,
+                    Load::Ahead => drop(self.score_step(&mut covered, &mut best)?),
+                    Load::Stopped => {
+                        watched = None;
+                        continue;
+                    }
+                }
+            } else {
+                self.score_step(&mut covered, &mut best)?;
+            }
             if Instant::now() >= self.until
                 && let Loaded::Until(last) = covered
             {
@@ -94,38 +119,47 @@ impl Scan {
     /// Returns the segment with all writes so far.
     fn current<'a>(&self, watched: &'a Watched) -> Result<RwLockReadGuard<'a, Segment>, Refusal> {
         let segment = watched.segment.read();
-        if watched.watch.is_quiet()
-            && (segment.loaded == Loaded::All || !self.has_room_beyond(segment.memory_bytes()))
-        {
+        if watched.watch.is_quiet() {
             return Ok(segment);
         }
         drop(segment);
         let mut segment = watched.segment.write();
-        let updated = self.update(&mut segment, watched);
-        if updated.is_err() {
-            // The watch has handed over keys that the segment now lacks.
-            *segment = Segment::new(&self.search, &[]);
-        }
-        self.cache.allowance(&self.id(), segment.memory_bytes());
-        updated.map(|()| RwLockWriteGuard::downgrade(segment))
+        self.follow_writes(&mut segment, watched)?;
+        Ok(RwLockWriteGuard::downgrade(segment))
     }
 
-    fn update(&self, segment: &mut Segment, watched: &Watched) -> Result<(), Refusal> {
-        self.follow_writes(segment, watched)?;
-        while segment.loaded != Loaded::All && self.has_room_beyond(segment.memory_bytes()) {
+    /// Loads the segment until it ends behind `covered`. It scores what it reads, so a search reads each entry once.
+    fn load_beyond(
+        &self,
+        covered: &Loaded,
+        watched: &Watched,
+        best: &mut Best,
+    ) -> Result<Load, Refusal> {
+        if watched.segment.read().loaded > *covered {
+            return Ok(Load::Ahead);
+        }
+        let mut segment = watched.segment.write();
+        for _ in 0..CATCH_UP_STEPS {
+            self.follow_writes(&mut segment, watched)?;
+            if segment.loaded > *covered {
+                return Ok(Load::Ahead);
+            }
+            if !self.has_room_beyond(segment.memory_bytes()) {
+                break;
+            }
             let mut loaded = segment.loaded.clone();
-            let points = self.read_step(&mut loaded)?;
+            let points = self.score_step(&mut loaded, best)?;
             if segment.loaded == Loaded::Nothing {
                 *segment = Segment::new(&self.search, &points);
             }
             points.into_iter().for_each(|(key, point)| segment.set(&key, Some(point)));
-            segment.loaded = loaded;
-            self.follow_writes(segment, watched)?;
-            if Instant::now() >= self.until {
-                break;
+            segment.loaded = loaded.clone();
+            self.cache.allowance(&self.id(), segment.memory_bytes());
+            if loaded > *covered {
+                return Ok(Load::Reached(loaded));
             }
         }
-        Ok(())
+        Ok(Load::Stopped)
     }
 
     fn follow_writes(&self, segment: &mut Segment, watched: &Watched) -> Result<(), Refusal> {
@@ -137,24 +171,31 @@ impl Scan {
         };
         for key in keys {
             if Loaded::Until(key.clone()) <= segment.loaded {
-                segment.set(&key, self.read(&key)?);
+                // The watch has handed over keys that the segment would lack.
+                let point =
+                    self.read(&key).inspect_err(|_| *segment = Segment::new(&self.search, &[]))?;
+                segment.set(&key, point);
             }
         }
         segment.shrink_to(self.cache.allowance(&self.id(), segment.memory_bytes()).max(before));
         Ok(())
     }
 
-    /// Scores candidates exactly, until no other one can be among the best.
-    fn score_candidates(&self, segment: &Segment, best: &mut Best) -> Result<(), Refusal> {
-        for (lower, key) in segment.candidates(&self.search) {
-            if lower >= best.limit() {
-                break;
+    /// Scores candidates exactly, until no other one can be among the best. Returns `false` if the codes leave too many.
+    fn score_candidates(&self, segment: &Segment, best: &mut Best) -> Result<bool, Refusal> {
+        let Candidates { listed, unlisted } = segment.candidates(&self.search);
+        // Similar vectors have the same error, so one bound that is too high stands for many.
+        let mut excess = 0.0_f64;
+        for (lower, key) in listed {
+            if lower - excess >= best.limit() {
+                return Ok(true);
             }
             if let Some(cost) = self.read(key)?.and_then(|point| self.search.cost(&point)) {
+                excess = excess.max(2.0 * (lower - cost));
                 best.add(cost, key);
             }
         }
-        Ok(())
+        Ok(unlisted - excess >= best.limit())
     }
 
     fn score_step(

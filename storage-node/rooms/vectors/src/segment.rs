@@ -11,7 +11,9 @@ use crate::search::{Point, Search};
 
 /// What an entry needs beside its code, key and filters: its slot, its part of the map, and the header of its key.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
-/// The most exact scores in one segment. Only vectors that the codes cannot tell apart reach it.
+/// A search reads at most this share of a segment's entries one by one, within the limits below. If that is not enough, it scans them all.
+const CANDIDATES_ONE_IN: usize = 8;
+const CANDIDATES_MIN: usize = 512;
 const CANDIDATES_MAX: usize = 16_384;
 
 pub(crate) struct Segment {
@@ -29,6 +31,14 @@ pub(crate) enum Loaded {
     /// Up to and including this key.
     Until(Bytes),
     All,
+}
+
+/// The entries that may be among the best.
+pub(crate) struct Candidates<'a> {
+    /// Each key with the lower bound of its cost, the lowest first.
+    pub(crate) listed: Vec<(f64, &'a [u8])>,
+    /// The lowest bound of those for which the list had no room. Infinite if it has all.
+    pub(crate) unlisted: f64,
 }
 
 struct Entry {
@@ -86,14 +96,16 @@ impl Segment {
         }
     }
 
-    /// Returns the keys that may be among the best, ordered by the lower bound of their cost.
-    pub(crate) fn candidates(&self, search: &Search) -> impl Iterator<Item = (f64, &[u8])> {
+    pub(crate) fn candidates(&self, search: &Search) -> Candidates<'_> {
         // Twice as many, in case a bound is wrong or an entry is deleted meanwhile.
         let wanted = 2 * search.top_k;
         let (mut found, mut uppers, mut limit) = (Vec::new(), Vec::new(), f64::INFINITY);
-        let keep_best = |found: &mut Vec<(f64, &[u8])>| {
+        let most = (self.entries.len() / CANDIDATES_ONE_IN).clamp(CANDIDATES_MIN, CANDIDATES_MAX);
+        let mut unlisted = f64::INFINITY;
+        let mut keep_best = |found: &mut Vec<(f64, &[u8])>| {
             found.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-            found.truncate(CANDIDATES_MAX);
+            unlisted = found.get(most).map_or(unlisted, |(lower, _)| lower.min(unlisted));
+            found.truncate(most);
         };
         self.codes.scan(&search.vector, |slot, lower, upper| {
             if let Some(entry) = self.entries.get(slot)
@@ -105,7 +117,7 @@ impl Segment {
                     uppers.truncate(wanted);
                     limit = uppers.get(wanted - 1).copied().unwrap_or(limit);
                 }
-                if found.len() == 2 * CANDIDATES_MAX {
+                if found.len() == 2 * most {
                     keep_best(&mut found);
                 }
             }
@@ -113,7 +125,10 @@ impl Segment {
         });
         found.retain(|(lower, _)| *lower <= limit);
         keep_best(&mut found);
-        found.into_iter()
+        Candidates {
+            listed: found,
+            unlisted: if unlisted <= limit { unlisted } else { f64::INFINITY },
+        }
     }
 }
 

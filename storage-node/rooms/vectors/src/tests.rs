@@ -198,3 +198,52 @@ async fn only_an_idle_segment_makes_room_for_another() {
     tokio::time::advance(Duration::from_secs(61)).await;
     assert!(replica.check_recall() < STEP as u64);
 }
+
+impl Replica {
+    /// Searches for some stored vectors. Asserts the recall, and that no search reads much more than a scan.
+    #[track_caller]
+    fn check_stored_vectors(&self) {
+        let (count, mut found) = (self.vectors.len() as u64, 0);
+        for query in self.vectors.values().step_by(self.vectors.len() / 4 + 1) {
+            let (ids, read) = self.search(query, 0);
+            found += self.naive(query, 0).iter().filter(|id| ids.contains(id)).count();
+            assert!(read <= count + count / 8 + 3 * STEP as u64, "{read} reads of {count}");
+        }
+        assert!(found >= 39, "{found} of 40");
+    }
+}
+
+/// Returns a vector in one of two tight clusters that are far apart.
+fn clustered(id: u64) -> Vec<f32> {
+    vector(id).iter().map(|it| it / 64.0 + (id % 2 * 40) as f32).collect()
+}
+
+#[test]
+fn vectors_that_the_codes_cannot_tell_apart_are_scanned() {
+    let mut replica = Replica::new(Euclidean, 0, 1 << 20);
+    (0..2_000).for_each(|id| replica.write(id, Some(clustered(id))));
+    replica.check_stored_vectors();
+    assert_eq!(replica.cache.metrics.exact_scans.get(), 3, "all but the search that loads");
+}
+
+#[test]
+#[ignore = "cargo xtask test --long"]
+fn the_recall_holds_for_many_dense_skewed_and_drifting_vectors() {
+    let skewed = |id| if id % 50 == 0 { vec![-9_999.0; DIMENSIONS] } else { vector(id) };
+    for make in [clustered, skewed] {
+        let mut replica = Replica::new(Euclidean, 0, 1 << 26);
+        (0..50_000).for_each(|id| replica.write(id, Some(make(id))));
+        for query in [7, 8, 9].map(make) {
+            assert_eq!(replica.search(&query, 0).0, replica.naive(&query, 0));
+        }
+    }
+    let mut replica = Replica::new(Euclidean, 20_000, 1 << 26);
+    replica.search(&vector(0), 0);
+    for id in 0..20_000 {
+        replica.write(id, Some(vector(id).iter().map(|it| it + 200.0).collect()));
+        if id % 1_000 == 999 {
+            replica.search(&vector(0), 0);
+        }
+    }
+    replica.check_stored_vectors();
+}
