@@ -55,7 +55,7 @@ def test_no_line_of_a_csv_is_dropped_in_silence(stator: Stator, table: str) -> N
     said = stator("import", "-", "-t", table, "--format=csv", given=text, code=1).err
     assert "-:2: the row is above the header, which is line 4" in said
     assert "line 1 was skipped as a title" in said and "line 6 repeats the header" in said
-    assert "1 item written, 2 rows left out" in said
+    assert "1 row written, 2 rows left out" in said
 
 
 def test_the_types_of_a_csv_are_given_or_inferred(stator: Stator, api: BaseClient, table: str, tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_an_import_overwrites_or_keeps_and_says_which(stator: Stator, table: str
     command = ["import", "-", "-t", table, "--format=csv"]
     assert "overwrite existing items" in stator(*command, given=b"pk,v\na,old\n").err
     said = stator(*command, "--if-absent", given=b"pk,v\na,new\nb,new\n").err
-    assert said == "1 item written, 1 existing item kept\n"
+    assert said == "1 row written, 1 existing item kept\n"
     assert {item["pk"]: item["v"] for item in stator.lines("scan", table, "--consistent")} == {"a": "old", "b": "new"}
 
 
@@ -92,10 +92,10 @@ def test_an_interrupted_import_can_be_continued(stator: Stator, api: BaseClient,
         process.send_signal(signal.SIGINT)
         assert process.wait(DEADLINE_SECONDS) == 130
         said = process.stderr.read()
-    found = re.search(r"stopped; at least [1-9]\d+ items written.*\n.* --skip-rows (\d+)", said)
+    found = re.search(r"stopped; at least [1-9]\d+ rows written.*\n.* --skip-rows (\d+)", said)
     assert found, said
     rest = 301 - int(found[1])
-    assert f"{rest} items written" in stator(*command, "--skip-rows", found[1], given=text.encode()).err
+    assert f"{rest} rows written" in stator(*command, "--skip-rows", found[1], given=text.encode()).err
     assert stator("scan", table, "--count", "--consistent").out == "300\n"
     assert rejects.read_text().startswith("-\t2\t")
 
@@ -155,3 +155,49 @@ def test_the_table_is_the_first_argument(stator: Stator, table: str) -> None:
     assert stator("export", table).err == "0 items exported\n"
     for wrong in [["export"], ["export", table, "-t", table], ["import", table], ["import", "-t", table]]:
         stator(*wrong, code=2)
+
+
+def test_numbers_at_the_ends_of_buffers_are_read_and_unread_rows_are_reported(stator: Stator, table: str) -> None:
+    rows = [{"pk": str(number), "v": [-0.5] * (300 + number % 7)} for number in range(600)]
+    command = ("import", table, "-", "--format=json", "--dry-run")
+    for text in (json.dumps(rows), "\n".join(map(json.dumps, rows))):
+        assert stator(*command, given=text.encode()).err == "600 rows could be written\n"
+    said = stator(*command, given=b'[{"pk": "a"}, {"pk": b}, {"pk": "c"}]', code=1).err
+    assert "1 row could be written, 1 row left out, 1 line not read to the end" in said
+
+
+def test_a_dry_run_leaves_out_the_rows_that_the_import_leaves_out(
+    stator: Stator, api: BaseClient, tmp_path: Path
+) -> None:
+    def keys(*names: str) -> list[dict[str, str]]:
+        return [{"AttributeName": it, "KeyType": role} for it, role in zip(names, ("HASH", "RANGE"), strict=True)]
+
+    everything = {"Projection": {"ProjectionType": "ALL"}}
+    vector = {"VectorAttribute": {"AttributeName": "v"}, "Dimensions": 2, "DistanceFunction": "COSINE"}
+    api.create_table(
+        TableName="dry-run",
+        BillingMode="PAY_PER_REQUEST",
+        KeySchema=keys("pk", "sk"),
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk", "g", "l")],
+        GlobalSecondaryIndexes=[{"IndexName": "global", "KeySchema": keys("g", "sk"), **everything}],
+        LocalSecondaryIndexes=[{"IndexName": "local", "KeySchema": keys("pk", "l"), **everything}],
+        VectorIndexes=[{"IndexName": "similar", **vector, **everything}],
+    )
+    api.get_waiter("table_exists").wait(TableName="dry-run", WaiterConfig={"Delay": 1})
+    rows: list[dict[str, Any]] = [{"v": it} for it in ([0, 1], [0], [0, "1"], [0, 1e39], None)]
+    rows += [{"g": "x" * 2048}, {"g": "x" * 2049}, {"l": "x" * 1024}, {"l": "x" * 1025}]
+    rows += [{"l": "x", "text": "x" * size} for size in (204_000, 205_000)] + [{"text": "x" * 205_000}]
+    text = "\n".join(json.dumps({"pk": "a", "sk": str(at), **row}) for at, row in enumerate(rows)).encode()
+    for flags in (["--dry-run"], []):
+        stator("import", "dry-run", "-", "--format=json", f"--rejects={tmp_path / 'out'}", *flags, given=text, code=1)
+        lines = sorted(int(line.split("\t")[1]) for line in (tmp_path / "out").read_text().splitlines())
+        assert lines == [2, 3, 4, 5, 7, 9, 11], flags
+    api.delete_table(TableName="dry-run")
+
+
+def test_likely_mistakes_get_their_remedy(stator: Stator, table: str, tmp_path: Path) -> None:
+    stator("put", table, "pk=a", "total:=20")
+    assert "--format parquet" in stator("export", table, "-o", "parquet", cwd=tmp_path).err
+    assert "is a folder" in stator("export", table, "--format=parquet", "-o", "lake/", cwd=tmp_path, code=1).err
+    assert stator("scan", table, "--consistent", "--count", "--filter=total == 20").out == "1\n"
+    assert table in stator("list-tables").out and table in stator("describe", table).out

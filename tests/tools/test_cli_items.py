@@ -180,7 +180,7 @@ def test_tables_are_listed_and_described(stator, api, table):
 def test_a_table_goes_into_a_file_and_back(stator, api, table, tmp_path):
     (tmp_path / "in.csv").write_text(f"pk;sk;note\na;{DIGITS};één\nb;none;\n", encoding="utf-8-sig")
     said = stator("import", tmp_path / "in.csv", "--table", table, code=1).err
-    assert "in.csv:3:" in said and "1 item written, 1 row left out" in said
+    assert "in.csv:3:" in said and "1 row written, 1 row left out" in said
     item = {"pk": {"S": "a"}, "sk": {"N": DIGITS}, "note": {"S": "één"}}
     file = tmp_path / "out.json.gz"
     stator("export", "-t", table, "-o", file)

@@ -60,7 +60,8 @@ def orders(node: str) -> Table:
 
 def test_an_export_has_typed_columns_and_imports_as_it_was(node: str, tmp_path: Path) -> None:
     table, file = orders(node), tmp_path / "ann's [1].parquet"
-    assert "only in _rest" in table.stator("export", table.name, "-o", file, "--types=total=decimal:2").err
+    said = table.stator("export", table.name, "-o", file, "--types=total=decimal:2").err
+    assert "only in _rest" in said and "is called Total_2" in said and "version=integer" in said
     read = pyarrow.parquet.read_table(file)
     types = [str(read.schema.field(name).type) for name in ("pk", "version", "total", "bytes", "paid")]
     assert types == ["string", "int64", "decimal128(38, 2)", "binary", "bool"]
@@ -98,7 +99,7 @@ def test_files_of_other_writers_are_imported(node: str, tmp_path: Path) -> None:
         "v": {"L": [{"N": "0.5"}, {"N": "0.1"}]},
         "to": {"M": {"city": {"S": "Köln"}}},
     }
-    expected |= {"at": {"S": "2026-01-02T03:04:05Z"}, "until": {"S": "9999-12-31"}}
+    expected |= {"at": {"S": "2026-01-02T03:04:05.000000Z"}, "until": {"S": "9999-12-31"}}
     assert items_of(table) == {key: {"pk": {"S": key}, **expected} for key in "ab"}
 
     pyarrow.parquet.write_table(pyarrow.table({"pk": ["c"], "ratio": [float("nan")]}), file)
@@ -189,6 +190,60 @@ def test_the_view_over_a_copy_and_its_changes_equals_the_table(node: str, tmp_pa
             rival.wait_for_error(f"belongs to the trigger {worker.name}")
     assert DIGITS in select(folder / "duckdb.sql", table, "_rest", " WHERE pk = 'odd'")[0][0]
     assert "history" in table.stator("import", table.name, next(folder.glob("data/*-changes-*")), code=1).err
+
+
+def test_a_copy_reports_what_it_misses_and_a_replay_chooses_its_types_anew(node: str, tmp_path: Path) -> None:
+    table, files = Table(node), {"Url": tmp_path.as_uri(), "Format": "PARQUET"}
+    folder = tmp_path / table.name
+    table.put("trial", 0, total={"S": "20"})
+    target = {"Files": files | {"Columns": [{"Name": "unitprice", "Type": "decimal:2"}]}}
+    with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as worker:
+        await_copies(folder, 1)
+        table.delete("trial")
+        table.put("a", 1, total={"N": "19.49"}, unitPrice={"N": "2"})
+        worker.wait_for_delivery(2)
+        said = table.stator("trigger", "status", worker.name, code=None).out
+        assert '"total" has the type string' in said and 'no item has the attribute "unitprice"' in said
+        now = datetime.datetime.now(datetime.timezone.utc)
+        table.stator("trigger", "replay", worker.name, "--from", now.isoformat())
+        await_copies(folder, 2)
+    assert select(folder / "duckdb.sql", table, "sum(total)") == [(Decimal("19.49"),)]
+    assert {pyarrow.parquet.read_schema(it).field("_time").type.tz for it in folder.glob("data/*")} == {"UTC"}
+    nameless = {"TableName": table.name, "Target": {"Files": files | {"Columns": [{"Name": "", "Type": "json"}]}}}
+    refused = table.stator("trigger", "run", "nameless", f"--config-json={json.dumps(nameless)}", code=1)
+    assert "cannot have a column" in refused.err
+
+
+@pytest.mark.long
+def test_a_copy_that_retires_its_files_stays_exact(node: str, tmp_path: Path) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET", "RetireAfterSeconds": 1}}
+    folder, completed = tmp_path / table.name, set[str]()
+
+    def has_retired(count: int) -> bool:
+        names = [file.name for file in folder.glob("data/2*.parquet")]
+        ids = {name.split("-")[0] for name in names}
+        completed.update(name.split("-")[0] for name in names if "complete" in name)
+        return len(completed - ids) >= count
+
+    with contextlib.ExitStack() as workers:
+        with writing(table, 1):
+            with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as first:
+                await_copies(folder, 1)
+                (folder / "data/notes.txt").write_text("mine")
+                eventually(lambda: has_retired(1) and len({it.name[:16] for it in folder.glob("data/2*")}) == 2, 300)
+                first.process.kill()
+            workers.enter_context(table.trigger(folder / "run", target, StartingPosition="LATEST"))
+            eventually(lambda: has_retired(2), 300)
+        expected = sorted((key, int(it["version"]["N"])) for key, it in items_of(table).items())
+
+        def is_equal() -> bool:
+            # A file may be deleted between DuckDB's listing and its read.
+            with contextlib.suppress(duckdb.IOException):
+                return select(folder / "duckdb.sql", table, "pk, version", " ORDER BY pk") == expected
+            return False
+
+        eventually(is_equal)
+    assert (folder / "data/notes.txt").exists()
 
 
 @pytest.mark.long

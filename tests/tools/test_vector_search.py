@@ -145,6 +145,31 @@ def test_a_search_needs_its_action_on_the_index(tmp_path: Path) -> None:
             assert code(root.new_user(statement).call("SearchVectors", search)) == outcome
 
 
+def test_a_table_for_each_tenant_keeps_tenants_apart(tmp_path: Path) -> None:
+    with started(tmp_path, has_key=False) as region:
+        root = Caller(region.url("api"))
+        tables = {name: root.new_table(TableName=f"docs-{name}", VectorIndexes=[INDEX]) for name in ("ann", "bob")}
+        own = allow("dynamodb:SearchVectors", "arn:aws:dynamodb:*:*:table/docs-${aws:PrincipalTag/tenant}/index/*")
+        for tenant in tables:
+            user = root.new_user(own)
+            root.client("iam").tag_user(UserName=user.name, Tags=[{"Key": "tenant", "Value": tenant}])
+            search = {"IndexName": "similar", "SearchVector": numbers([1] * 8), "TopK": 1}
+            outcomes = {
+                name: code(user.call("SearchVectors", search | {"TableName": f"docs-{name}"})) for name in tables
+            }
+            assert outcomes == {name: None if name == tenant else DENIED for name in tables}
+
+
+def test_a_new_index_says_what_it_skips_and_a_vector_may_have_types(node: str) -> None:
+    stator = Stator("--endpoint", node)
+    stator("create-table", "skips", "id")
+    for key, vector in (("a", "[1, 0]"), ("b", "[1, 0, 0]")):
+        stator("put", "skips", f"id={key}", f"v:={vector}")
+    assert "skips 1 of 2 items" in stator("update-table", "skips", "--vector-index=similar=v,2,euclidean").err
+    for text in ('[{"N": "1"}, {"N": "0"}]', '"1","0"'):
+        assert stator.lines("search", "skips", text, "--attributes=id") == [{"Score": 0, "Item": {"id": "a"}}]
+
+
 def test_the_command_line_and_the_console_search(node: str, page: Page, tmp_path: Path) -> None:
     stator = Stator("--endpoint", node)
     stator("create-table", "notes", "id", "--vector-index=similar=v,2,euclidean,hash=team,filter=year:N")

@@ -28,6 +28,7 @@ use self::files::Files;
 use self::function::Function;
 use self::kafka::Kafka;
 use self::parquet::Parquet;
+pub use self::parquet::parquet_notes;
 pub use self::store::Store;
 use crate::reader::{Record, Shard};
 use crate::state::StateTable;
@@ -97,7 +98,7 @@ enum Kind {
     CloudEvents(CloudEvents),
     Kafka(Kafka),
     Files(Files),
-    Parquet(Parquet),
+    Parquet(Box<Parquet>),
 }
 
 impl Target {
@@ -135,7 +136,7 @@ impl Target {
         tasks: &TaskOwner,
     ) -> Result<Self> {
         Ok(Self(Kind::Parquet(
-            Parquet::open(config, source, state, tasks).await.context("Files target")?,
+            Parquet::open(config, source, state, tasks).await.context("Files target")?.into(),
         )))
     }
 

@@ -1,13 +1,16 @@
 //! Chooses columns from the values that items have.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use stator_model::key::{KeyAttribute, ScalarType};
 use stator_model::{AttributeValue, Item};
 
-use crate::schema::{ATTRIBUTE_BYTES_MAX, Column, ColumnType, PRECISION, REST, Schema};
+use crate::cell::Cell;
+use crate::schema::{
+    ATTRIBUTE_BYTES_MAX, COLUMNS_MAX, Column, ColumnType, PRECISION, REST, Schema, plain_name,
+};
 
 const COUNTED_ATTRIBUTES_MAX: usize = 10_000;
 /// Numbers with more decimal places are mostly binary floats.
@@ -36,6 +39,8 @@ struct Seen {
     counts: BTreeMap<ColumnType, u64>,
     whole_digits: u8,
     scale: u8,
+    /// Whether a number is beyond the range of 64-bit integers.
+    is_beyond_integers: bool,
 }
 
 impl Census {
@@ -50,7 +55,13 @@ impl Census {
         }
     }
 
+    /// Whether an item has this attribute.
+    pub fn has(&self, attribute: &str) -> bool {
+        self.0.contains_key(attribute)
+    }
+
     /// Adds the columns that `schema` lacks: keys first, then the declared ones, then the most frequent attributes.
+    /// An attribute keeps its type in `earlier`, the columns of other files in the same folder, if that holds all its values.
     ///
     /// # Errors
     /// A declared column conflicts with the schema.
@@ -59,67 +70,86 @@ impl Census {
         schema: &mut Schema,
         keys: &[KeyAttribute],
         declared: &[(String, ColumnType)],
+        earlier: &Schema,
         coverage: Coverage,
     ) -> Result<()> {
+        let others = BTreeSet::from_iter(self.0.keys().map(|name| name.to_lowercase()));
+        let choose = |name: &str, coverage| {
+            let seen = self.0.get(name)?;
+            let inferred = match seen.counts.iter().max_by_key(|(_, count)| **count)? {
+                (ColumnType::Double, _) => seen.number_type(coverage),
+                (kind, _) => *kind,
+            };
+            let kept = earlier.column_of(name).map(|column| column.kind);
+            Some(kept.filter(|kind| seen.fits(*kind, inferred)).unwrap_or(inferred))
+        };
         for KeyAttribute { name, scalar_type } in keys {
             let inferred = match scalar_type {
-                ScalarType::S => ColumnType::String,
-                ScalarType::B => ColumnType::Binary,
-                ScalarType::N => self
-                    .0
-                    .get(name)
-                    .map_or(ColumnType::Decimal(OPEN_SCALE), |seen| seen.number_type(coverage)),
+                ScalarType::S => Some(ColumnType::String),
+                ScalarType::B => Some(ColumnType::Binary),
+                // Whole keys are ids or times, and stay whole.
+                ScalarType::N => match self.0.get(name) {
+                    Some(seen) => {
+                        choose(name, if seen.scale == 0 { Coverage::All } else { coverage })
+                    }
+                    None => (coverage == Coverage::All).then_some(ColumnType::Decimal(OPEN_SCALE)),
+                },
             };
-            schema.add(
-                name,
-                declared
-                    .iter()
-                    .find(|(other, _)| other == name)
-                    .map_or(inferred, |(_, kind)| *kind),
-            );
+            let given = declared.iter().find(|(other, _)| other == name).map(|(_, kind)| *kind);
+            if let Some(kind) = given.or(inferred) {
+                schema.add(name, kind, &others);
+            }
         }
-        declared.iter().try_for_each(|(attribute, kind)| schema.declare(attribute, *kind))?;
+        declared.iter().try_for_each(|(name, kind)| schema.declare_among(name, *kind, &others))?;
         let mut attributes = Vec::from_iter(&self.0);
         attributes.sort_by_key(|(_, seen)| Reverse(seen.counts.values().sum::<u64>()));
-        for (name, seen) in attributes {
-            match seen.counts.iter().max_by_key(|(_, count)| **count) {
-                Some((ColumnType::Double, _)) => schema.add(name, seen.number_type(coverage)),
-                Some((kind, _)) => schema.add(name, *kind),
-                None => {}
+        for (name, _) in attributes {
+            if let Some(kind) = choose(name, coverage) {
+                schema.add(name, kind, &others);
             }
         }
         Ok(())
     }
 
-    /// Returns a line for each column in which a query would miss values or digits.
-    pub fn warnings(&self, schema: &Schema) -> Vec<String> {
-        let warning = |Column { attribute, kind, .. }: &Column| {
-            let Some(seen) = self.0.get(attribute) else {
-                return (!self.0.is_empty())
-                    .then(|| format!("no item has the attribute {attribute:?}"));
+    /// Returns a line for each way in which a query of these items would miss values or digits, or read another attribute.
+    /// The lines have no counts, so those of different batches are equal.
+    pub fn warnings(&self, schema: &Schema, declared: &[(String, ColumnType)]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for Column { name, attribute, kind } in &schema.0 {
+            let Some(seen) = self.0.get(attribute) else { continue };
+            let mut warn = |is_due: bool, text: String| {
+                warnings.extend(is_due.then(|| format!("the column of {attribute:?} {text}")));
             };
-            let counted_as = match kind {
-                ColumnType::Json => return None,
-                ColumnType::Integer | ColumnType::Decimal(_) => ColumnType::Double,
-                other => *other,
-            };
-            let others: u64 = seen
-                .counts
-                .iter()
-                .filter(|(kind, _)| **kind != counted_as)
-                .map(|(_, count)| count)
-                .sum();
-            (others > 0).then(|| format!("the column of {attribute:?} has the type {kind}; values of other types ({others}) are only in {REST}"))
-        };
-        let rounding = |Column { attribute, kind, .. }: &Column| {
-            let scale = match kind {
-                ColumnType::Integer => 0,
-                ColumnType::Decimal(scale) => *scale,
-                _ => return None,
-            };
-            (self.0.get(attribute)?.scale > scale).then(|| format!("the column of {attribute:?} rounds numbers to {kind}; the exact ones are in {REST}"))
-        };
-        schema.0.iter().flat_map(|column| [warning(column), rounding(column)]).flatten().collect()
+            let plain = plain_name(attribute);
+            warn(
+                *name != plain,
+                format!("is called {name}, because {plain} stands for another attribute"),
+            );
+            warn(
+                seen.has_other_types(*kind),
+                format!("has the type {kind}; values of other types are only in {REST}"),
+            );
+            warn(
+                seen.is_beyond(*kind),
+                format!("has the type {kind}; larger numbers are only in {REST}"),
+            );
+            warn(
+                seen.is_rounded_by(*kind),
+                format!("rounds numbers to {kind}; the exact ones are in {REST}"),
+            );
+            let is_inferred = declared.iter().all(|(other, _)| other != attribute);
+            warn(
+                *kind == ColumnType::Double && is_inferred,
+                "has the type double, because a number has too many digits for a decimal; sums are approximate".to_owned(),
+            );
+        }
+        let mut with_values = self.0.iter().filter(|(_, seen)| !seen.counts.is_empty());
+        if with_values.any(|(name, _)| schema.column_of(name).is_none()) {
+            warnings.push(format!(
+                "there are at most {COLUMNS_MAX} columns; further attributes are only in {REST}"
+            ));
+        }
+        warnings
     }
 }
 
@@ -137,11 +167,40 @@ impl Seen {
                 self.whole_digits =
                     self.whole_digits.max(u8::try_from(digits + exponent).unwrap_or(0));
                 self.scale = self.scale.max(u8::try_from(-exponent).unwrap_or(0));
+                self.is_beyond_integers |= digits + exponent > INTEGER_DIGITS.into()
+                    && Cell::of(value, ColumnType::Integer).is_none();
                 ColumnType::Double
             }
             _ => ColumnType::Json,
         };
         *self.counts.entry(kind).or_default() += 1;
+    }
+
+    /// Whether a column of type `kind` holds these values as well as one of the `inferred` type.
+    fn fits(&self, kind: ColumnType, inferred: ColumnType) -> bool {
+        let is_exact = matches!(kind, ColumnType::Integer | ColumnType::Decimal(_));
+        is_exact && inferred.is_number() && !self.is_beyond(kind) && !self.is_rounded_by(kind)
+    }
+
+    fn has_other_types(&self, kind: ColumnType) -> bool {
+        let counted_as = if kind.is_number() { ColumnType::Double } else { kind };
+        kind != ColumnType::Json && self.counts.keys().any(|other| *other != counted_as)
+    }
+
+    fn is_beyond(&self, kind: ColumnType) -> bool {
+        match kind {
+            ColumnType::Integer => self.is_beyond_integers,
+            ColumnType::Decimal(scale) => self.whole_digits > PRECISION - scale,
+            _ => false,
+        }
+    }
+
+    fn is_rounded_by(&self, kind: ColumnType) -> bool {
+        match kind {
+            ColumnType::Integer => self.scale > 0,
+            ColumnType::Decimal(scale) => self.scale > scale,
+            _ => false,
+        }
     }
 
     fn number_type(&self, coverage: Coverage) -> ColumnType {

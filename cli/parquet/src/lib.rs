@@ -4,7 +4,6 @@
 //! JSON, so a file loses nothing. The crate calls neither a database nor an object store.
 
 mod cell;
-mod field;
 mod infer;
 mod read;
 mod schema;
@@ -14,7 +13,7 @@ mod tests;
 mod write;
 
 pub use self::infer::{Census, Coverage};
-pub use self::read::{MAGIC, Rows};
+pub use self::read::{MAGIC, ReadOptions, Rows, Spelling};
 pub use self::schema::{ColumnType, Schema};
 pub use self::sql::Dataset;
 pub use self::write::{Event, Layout, Writer};

@@ -1,105 +1,154 @@
-//! Reads the rows of a file as items, whichever program has written it.
+//! Reads the rows of a file as items, whichever program has written it (ADR 0080).
+//!
+//! `plan` decides what each column means, from Parquet's types and the writer's `hint`. `shape` then assembles each row from the `leaf`
+//! columns. A type that no rule knows is refused or reported, and never stored as if it were its physical type.
 
-use std::collections::BTreeSet;
+mod hint;
+mod leaf;
+mod meaning;
+mod plan;
+mod shape;
+mod time;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use parquet::basic::{Compression, ConvertedType, Type as Physical};
-use parquet::file::metadata::ParquetMetaData;
-use parquet::file::reader::{ChunkReader, FileReader as _, SerializedFileReader};
-use parquet::record::reader::RowIter;
-use parquet::record::{Field, Row};
-use parquet::schema::types::TypePtr;
+use parquet::file::reader::{ChunkReader, FileReader, SerializedFileReader};
 use stator_model::json::parse_item;
 use stator_model::{AttributeValue, Item};
 
+use self::leaf::Leaf;
+use self::meaning::{Meaning, number};
+use self::plan::{Column, Plan};
+use self::shape::Assembler;
+pub use self::time::Spelling;
 use crate::cell::Cell;
-use crate::field::value_of;
-use crate::schema::{ColumnType, METADATA_KEY, REST, Schema};
-use crate::write::EVENT_COLUMNS;
+use crate::schema::{ColumnType, REST};
 
-/// The first bytes of every Parquet file.
+/// The first and the last bytes of every Parquet file.
 pub const MAGIC: [u8; 4] = *b"PAR1";
-/// The values of each column that are decoded at once. One may have 400 KB.
-const BATCH_VALUES: usize = 64;
+/// The rows that are decoded at once. One may have 400 KB.
+const BATCH_ROWS: usize = 64;
+const DAMAGED: &str = "the file is damaged";
+
+/// The user's choices for the conversion.
+#[derive(Clone, Debug, Default)]
+pub struct ReadOptions {
+    /// The types of attributes whose columns have strings or times. Names that a file lacks are ignored.
+    pub types: Vec<(String, stator_exchange::ColumnType)>,
+    /// The key attributes of the table and its indexes. Their columns are never left out.
+    pub keys: Vec<String>,
+    /// How timestamps are written.
+    pub spelling: Spelling,
+    /// Whether NaN counts as NULL. Otherwise it makes its row bad.
+    pub nan_as_null: bool,
+}
 
 /// The rows of a file. The outer error ends the file, and the inner one concerns one row.
 pub struct Rows {
-    /// What the user should know about the conversion.
-    pub notices: Vec<String>,
     /// The number of rows that the footer states.
     pub count: u64,
-    rows: RowIter<'static>,
-    /// The attribute and the type of each column.
-    columns: Vec<(String, TypePtr)>,
+    file: Box<dyn FileReader>,
+    plan: Plan,
+    options: ReadOptions,
+    /// The row groups that have not been opened.
+    groups: std::ops::Range<usize>,
+    leaves: Vec<Leaf>,
+    /// The rows of the open row group that have not been decoded.
+    in_group: usize,
+    /// The decoded rows that have not been taken.
+    in_batch: usize,
 }
 
 impl Rows {
-    /// Reads the footer.
+    /// Reads the footer, and the columns whose meaning depends on their values.
     ///
     /// # Errors
     /// The file is no whole Parquet file, or has something that cannot become items.
-    pub fn open(file: impl ChunkReader + 'static) -> Result<Self> {
-        let reader = SerializedFileReader::new(file)
-            .context("this is not a Parquet file, or its end is missing")?;
-        let (mut notices, about) = (check(reader.metadata())?, reader.metadata().file_metadata());
-        let own = about
-            .key_value_metadata()
-            .into_iter()
-            .flatten()
-            .find(|entry| entry.key == METADATA_KEY);
-        let schema: Option<Schema> = own
-            .and_then(|entry| entry.value.as_deref())
-            .map(serde_json::from_str)
-            .transpose()
-            .context(METADATA_KEY)?;
-        let names = || about.schema().get_fields().iter().map(|field| field.name());
-        let doubtful = Vec::from_iter(names().filter(|name| *name != REST && name.contains('_')));
-        if schema.is_none() && names().any(|name| name == REST) && !doubtful.is_empty() {
-            notices.push(format!("another program has dropped the names of the attributes, so these columns keep their own: {}", doubtful.join(", ")));
+    pub fn open(file: impl ChunkReader + 'static, options: &ReadOptions) -> Result<Self> {
+        let end = file.len().checked_sub(4).and_then(|at| file.get_bytes(at, 4).ok());
+        match end.as_deref() {
+            Some(b"PARE") => bail!("the Parquet file is encrypted"),
+            Some(end) if end == MAGIC => {}
+            _ => bail!("this is not a Parquet file, or its end is missing"),
         }
-        let column = |field: &TypePtr| {
-            let known = schema
-                .iter()
-                .flat_map(|schema| &schema.0)
-                .find(|column| column.name == field.name());
-            (
-                known.map_or_else(|| field.name(), |column| &column.attribute).to_owned(),
-                field.clone(),
-            )
-        };
-        let (columns, count) = (
-            about.schema().get_fields().iter().map(column).collect(),
-            about.num_rows().unsigned_abs(),
-        );
+        let file = SerializedFileReader::new(file).context(
+            "the footer of this Parquet file is invalid; if another program reads the file, save it again there",
+        )?;
+        // Some writers leave the total of the footer at 0.
+        let counts = file.metadata().row_groups().iter().map(|it| it.num_rows().unsigned_abs());
         Ok(Self {
-            notices,
-            count,
-            columns,
-            rows: RowIter::from_file_into(Box::new(reader)).with_batch_size(BATCH_VALUES),
+            count: counts.fold(0, u64::saturating_add),
+            plan: Plan::of(&file, options)?,
+            options: options.clone(),
+            groups: 0..file.num_row_groups(),
+            file: Box::new(file),
+            leaves: Vec::new(),
+            in_group: 0,
+            in_batch: 0,
         })
     }
 
-    fn item(&self, row: &Row) -> Result<Item> {
-        let mut item = match row.get_column_iter().find(|(name, _)| *name == REST) {
-            None | Some((_, Field::Null)) => Item::new(),
-            Some((_, Field::Str(json))) => parse_item(json.as_bytes())
-                .map_err(|_| anyhow!("the column {REST} is not DynamoDB JSON"))?,
-            Some(_) => bail!("the column {REST} is not text"),
-        };
-        for ((name, field), (attribute, kind)) in row.get_column_iter().zip(&self.columns) {
-            if name == REST || *field == Field::Null {
+    /// Returns what the user should know about the conversion.
+    pub fn notices(&self) -> &[String] {
+        &self.plan.notices
+    }
+
+    /// Returns the attributes that have a column.
+    pub fn attributes(&self) -> impl Iterator<Item = &str> {
+        self.plan.columns.iter().map(|column| column.attribute.as_str())
+    }
+
+    /// Returns the attributes whose strings depend on the [`Spelling`], each with its length in the fixed one.
+    pub fn spelled_attributes(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.plan.columns.iter().filter_map(|column| match self.plan.meaning(column)? {
+            Meaning::Time(time) => Some((column.attribute.as_str(), time.fixed_length()?)),
+            _ => None,
+        })
+    }
+
+    /// Makes sure that the leaves have a row. Returns `false` at the end of the file.
+    fn load(&mut self) -> Result<bool> {
+        while self.in_batch == 0 {
+            if self.in_group == 0 {
+                let Some(at) = self.groups.next() else { return Ok(false) };
+                let group = self.file.get_row_group(at)?;
+                let positions = 0..self.plan.meanings.len();
+                self.leaves = positions.map(|at| Leaf::open(&*group, at)).collect::<Result<_>>()?;
+                self.in_group = group.metadata().num_rows().try_into()?;
                 continue;
             }
-            let value = value_of(field, kind).with_context(|| format!("the column {name:?}"));
-            match item.get(attribute) {
-                Some(exact) => ensure!(
-                    agrees(field, value.ok().as_ref(), exact),
-                    "the column {name:?} and {REST} have different values for it: remove one"
-                ),
-                None => drop(item.insert(attribute.clone(), value?)),
+            self.in_batch = self.in_group.min(BATCH_ROWS);
+            self.in_group -= self.in_batch;
+            for Column { name, shape, .. } in &self.plan.columns {
+                for leaf in self.leaves.get_mut(shape.leaves.clone()).into_iter().flatten() {
+                    leaf.load(self.in_batch).with_context(|| format!("the column {name:?}"))?;
+                }
             }
         }
-        Ok(item)
+        Ok(true)
+    }
+
+    fn row(&mut self) -> Result<Option<Result<Item>>> {
+        if !self.load()? {
+            return Ok(None);
+        }
+        self.in_batch -= 1;
+        let (leaves, meanings, options) = (&mut self.leaves, &self.plan.meanings, &self.options);
+        let mut assembler = Assembler { leaves, meanings, options, refusal: None };
+        let mut values = Vec::with_capacity(self.plan.columns.len());
+        for column in &self.plan.columns {
+            let is_null = assembler.is_null(&column.shape)?;
+            let value = assembler.value(&column.shape)?;
+            let value = assembler.refusal.take().map_or(Ok(value), Err);
+            // The JSON text `null` is a value, and a NaN that counts as NULL is none.
+            let is_nan = matches!(
+                (&value, self.plan.meaning(column)),
+                (Ok(AttributeValue::Null), Some(Meaning::Stored | Meaning::Float16))
+            );
+            if !is_null && !is_nan {
+                values.push((column, value));
+            }
+        }
+        Ok(Some(item(&self.plan, values)))
     }
 }
 
@@ -107,65 +156,66 @@ impl Iterator for Rows {
     type Item = Result<Result<Item>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.rows.next()?.map(|row| self.item(&row)).context("the file is damaged"))
+        let row = self.row().context(DAMAGED);
+        if row.is_err() {
+            (self.groups, self.in_group, self.in_batch) = (0..0, 0, 0);
+        }
+        row.transpose()
     }
+}
+
+fn item(plan: &Plan, values: Vec<(&Column, Result<AttributeValue>)>) -> Result<Item> {
+    let mut item = match values.iter().find(|(column, _)| column.name == REST) {
+        None => Item::new(),
+        Some((_, Ok(AttributeValue::S(json)))) => parse_item(json.as_bytes())
+            .map_err(|_| anyhow!("the column {REST} is not DynamoDB JSON"))?,
+        Some(_) => bail!("the column {REST} is not text"),
+    };
+    for (column, value) in values.into_iter().filter(|(column, _)| column.name != REST) {
+        let Column { name, attribute, .. } = column;
+        match item.get(attribute) {
+            Some(exact) => ensure!(
+                agrees(plan.meaning(column), value.ok().as_ref(), exact),
+                "the column {name:?} and {REST} have different values for it: remove one"
+            ),
+            None => {
+                item.insert(
+                    attribute.clone(),
+                    value.with_context(|| format!("the column {name:?}"))?,
+                );
+            }
+        }
+    }
+    Ok(item)
 }
 
 /// Whether a column has what an export writes there for `exact`. If not, somebody has edited one of the two.
-fn agrees(field: &Field, value: Option<&AttributeValue>, exact: &AttributeValue) -> bool {
-    let kind = match field {
-        Field::Decimal(it) => ColumnType::Decimal(it.scale().try_into().unwrap_or(0)),
-        Field::Long(_) => ColumnType::Integer,
-        // The nearest double may be beyond the range of numbers, and so have no `value`.
-        Field::Double(it) => {
-            return Cell::of(exact, ColumnType::Double)
-                .is_some_and(|(cell, _)| cell == Cell::Double(*it));
-        }
-        _ => ColumnType::Json,
+fn agrees(
+    meaning: Option<Meaning>,
+    value: Option<&AttributeValue>,
+    exact: &AttributeValue,
+) -> bool {
+    let cell = |value, kind| Cell::of(value, kind).map(|(cell, _)| cell);
+    let Some(value) = value else {
+        // The nearest double may be beyond the range of numbers.
+        return matches!(cell(exact, ColumnType::Double), Some(Cell::Double(it)) if number(&format!("{it:e}")).is_err());
     };
-    let cell = |value| Cell::of(value, kind).map(|(cell, _)| cell);
-    // Some writers turn a column of JSON into one of strings.
-    value.is_some_and(|value| cell(exact) == cell(value))
-        || matches!((field, cell(exact)), (Field::Str(text), Some(Cell::Bytes(json))) if text.as_bytes() == json)
-}
-
-/// Refuses what cannot be read, before the first row is written. Returns notices.
-fn check(metadata: &ParquetMetaData) -> Result<Vec<String>> {
-    let (schema, mut names, mut notices) =
-        (metadata.file_metadata().schema_descr(), BTreeSet::new(), Vec::new());
-    for field in schema.root_schema().get_fields() {
-        ensure!(names.insert(field.name()), "two columns have the name {:?}", field.name());
-    }
-    ensure!(
-        !EVENT_COLUMNS.iter().all(|name| names.contains(name)),
-        "the file is part of a trigger's history, which has old and deleted items: write the view of duckdb.sql to a file, and import that"
-    );
-    for column in schema.columns() {
-        ensure!(
-            column.converted_type() != ConvertedType::INTERVAL,
-            "the column {} has intervals: cast it to text or a number",
-            column.path()
-        );
-        if column.physical_type() == Physical::INT96 {
-            notices.push(format!(
-                "the INT96 timestamps of the column {} are cut to milliseconds",
-                column.path()
-            ));
+    let is_written_as = |kind| cell(exact, kind).is_some_and(|it| Some(it) == cell(value, kind));
+    match (meaning, value) {
+        (Some(Meaning::Decimal { scale }), _) => {
+            is_written_as(ColumnType::Decimal(scale.try_into().unwrap_or(0)))
         }
+        // Some writers turn a column of integers into one of doubles.
+        (Some(Meaning::Stored), AttributeValue::N(number)) => {
+            is_written_as(ColumnType::Double)
+                || (number.exponent() >= 0 && is_written_as(ColumnType::Integer))
+        }
+        // Some turn a column of JSON into one of strings.
+        (_, AttributeValue::S(text))
+            if cell(exact, ColumnType::Json) == Some(Cell::Bytes(text.clone().into())) =>
+        {
+            true
+        }
+        _ => is_written_as(ColumnType::Json),
     }
-    for chunk in metadata.row_groups().iter().flat_map(|group| group.columns()) {
-        let is_known = matches!(
-            chunk.compression(),
-            Compression::UNCOMPRESSED
-                | Compression::SNAPPY
-                | Compression::GZIP(_)
-                | Compression::ZSTD(_)
-        );
-        ensure!(
-            is_known,
-            "the compression {} is not supported: write the file with Snappy, gzip or Zstandard",
-            chunk.compression()
-        );
-    }
-    Ok(notices)
 }

@@ -1,5 +1,6 @@
 //! Which attributes have a column, under which name and with which type.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -19,7 +20,7 @@ pub(crate) const PRECISION: u8 = 38;
 /// Redshift allows 127 bytes, and a name may get a suffix.
 const NAME_BYTES_MAX: usize = 120;
 
-/// The typed columns of a file. Columns are only ever added, so engines can read old and new files as one table.
+/// The typed columns of a file. Within a copy, columns are only ever added, so engines can read old and new files as one table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schema(pub(crate) Vec<Column>);
 
@@ -57,7 +58,35 @@ impl Schema {
     /// # Errors
     /// It has a column of another type, or a limit is exceeded.
     pub fn declare(&mut self, attribute: &str, kind: ColumnType) -> Result<()> {
-        self.add(attribute, kind);
+        self.declare_among(attribute, kind, &BTreeSet::new())
+    }
+
+    /// Adds the columns of `other` that differ in name or type, up to twice the limit of a file. The result describes several copies.
+    #[must_use]
+    pub fn with(mut self, other: Self) -> Self {
+        for column in other.0 {
+            if !self.0.contains(&column) && self.0.len() < 2 * COLUMNS_MAX {
+                self.0.push(column);
+            }
+        }
+        self
+    }
+
+    /// Returns the types of the number columns, as `NAME=TYPE`, without those that are `declared`.
+    pub fn inferred_number_types(&self, declared: &[(String, ColumnType)]) -> Vec<String> {
+        let inferred = self.0.iter().filter(|it| {
+            it.kind.is_number() && declared.iter().all(|(name, _)| *name != it.attribute)
+        });
+        inferred.map(|it| format!("{}={}", it.attribute, it.kind)).collect()
+    }
+
+    pub(crate) fn declare_among(
+        &mut self,
+        attribute: &str,
+        kind: ColumnType,
+        others: &BTreeSet<String>,
+    ) -> Result<()> {
+        self.add(attribute, kind, others);
         let Some(column) = self.column_of(attribute) else {
             bail!(
                 "{attribute:?} cannot have a column: there are at most {COLUMNS_MAX}, for names of 1 to {ATTRIBUTE_BYTES_MAX} bytes"
@@ -71,36 +100,48 @@ impl Schema {
         Ok(())
     }
 
-    /// Adds a column, unless the attribute has one or cannot have one.
-    pub(crate) fn add(&mut self, attribute: &str, kind: ColumnType) {
+    /// Adds a column, unless the attribute has one or cannot have one. It does not get the name of one of the `others`, which are
+    /// attributes in lower case.
+    pub(crate) fn add(&mut self, attribute: &str, kind: ColumnType, others: &BTreeSet<String>) {
         if self.0.len() < COLUMNS_MAX
             && (1..=ATTRIBUTE_BYTES_MAX).contains(&attribute.len())
             && self.column_of(attribute).is_none()
         {
             self.0.push(Column {
-                name: self.free_name(attribute),
+                name: self.free_name(attribute, others),
                 attribute: attribute.to_owned(),
                 kind,
             });
         }
     }
 
-    fn column_of(&self, attribute: &str) -> Option<&Column> {
+    pub(crate) fn column_of(&self, attribute: &str) -> Option<&Column> {
         self.0.iter().find(|column| column.attribute == attribute)
     }
 
-    /// Engines ignore the case of names. Stator's own columns begin with an underscore.
-    fn free_name(&self, attribute: &str) -> String {
-        let mut base = identifier(attribute);
-        if base.starts_with('_') {
-            base.insert(0, 'x');
-        }
+    /// Engines ignore the case of names.
+    fn free_name(&self, attribute: &str, others: &BTreeSet<String>) -> String {
+        let base = plain_name(attribute);
         let is_free = |name: &String| {
-            self.0.iter().all(|column| column.name.to_lowercase() != name.to_lowercase())
+            let lower = name.to_lowercase();
+            (name == attribute || !others.contains(&lower))
+                && self.0.iter().all(|column| column.name.to_lowercase() != lower)
         };
         let numbered = (2..).map(|number| format!("{base}_{number}"));
         std::iter::once(base.clone()).chain(numbered).find(is_free).unwrap_or_default()
     }
+}
+
+impl ColumnType {
+    pub(crate) fn is_number(self) -> bool {
+        matches!(self, Self::Integer | Self::Decimal(_) | Self::Double)
+    }
+}
+
+/// Returns the name of an attribute's column if no other has it. Stator's own columns begin with an underscore.
+pub(crate) fn plain_name(attribute: &str) -> String {
+    let name = identifier(attribute);
+    if name.starts_with('_') { format!("x{name}") } else { name }
 }
 
 /// Returns a name of letters, digits and underscores, which needs no escaping in any dialect of SQL.

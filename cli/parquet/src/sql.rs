@@ -1,6 +1,6 @@
 //! The statements that make a table of the files in DuckDB, Trino, Athena and Redshift.
 
-use crate::schema::{ColumnType, PRECISION, REST, Schema, identifier};
+use crate::schema::{Column, ColumnType, PRECISION, REST, Schema, identifier};
 use crate::write::{EVENT_COLUMNS, Event, Layout, TIME};
 
 /// Stands for the folder while the files are not in a bucket.
@@ -12,8 +12,10 @@ pub struct Dataset<'a> {
     pub table: &'a str,
     /// The path or URL of one file, or of a folder if it ends with a slash.
     pub location: &'a str,
-    /// The columns of all files.
+    /// The columns of the newest files.
     pub schema: &'a Schema,
+    /// The columns of earlier copies in the same folder.
+    pub earlier: &'a Schema,
     /// What the rows are.
     pub layout: Layout,
 }
@@ -40,7 +42,7 @@ impl Dataset<'_> {
     fn names(&self) -> (String, String) {
         let name = identifier(self.table).to_lowercase();
         let rows =
-            if self.layout == Layout::History { format!("{name}_history") } else { name.clone() };
+            if self.layout != Layout::Items { format!("{name}_history") } else { name.clone() };
         (name, rows)
     }
 
@@ -59,16 +61,36 @@ impl Dataset<'_> {
         let mut script = format!(
             "CREATE OR REPLACE VIEW \"{rows}\" AS\nSELECT * FROM read_parquet('{files}', union_by_name = true, hive_partitioning = false);\n"
         );
-        if self.layout == Layout::History {
+        if self.layout != Layout::Items {
             // No list of columns, because the file with the newest one may not be there yet.
-            let columns = format!("* EXCLUDE ({}, {TIME}, _rank)", EVENT_COLUMNS.join(", "));
+            let mut columns = format!("* EXCLUDE ({}, {TIME}, _rank)", EVENT_COLUMNS.join(", "));
+            // DuckDB gives a column one type for all files, which for numbers and strings is the string.
+            let cast = |Column { name, kind, .. }: &Column| {
+                let is_same_name =
+                    |other: &Column| other.name.to_lowercase() == name.to_lowercase();
+                let is_retyped =
+                    self.earlier.0.iter().any(|it| is_same_name(it) && it.kind != *kind);
+                let kind = if *kind == ColumnType::Json {
+                    "json".to_owned()
+                } else {
+                    Engine::Trino.type_of(*kind)
+                };
+                is_retyped.then(|| format!("TRY_CAST(\"{name}\" AS {kind}) AS \"{name}\""))
+            };
+            let casts = Vec::from_iter(self.schema.0.iter().filter_map(cast));
+            if !casts.is_empty() {
+                columns += &format!(" REPLACE ({})", casts.join(", "));
+            }
             script += &format!("\n{};\n", newest_state(&name, &columns, &format!("\"{rows}\"")));
         }
         script
     }
 
     fn external(&self, engine: Engine) -> String {
-        let ((name, rows), is_in_bucket) = (self.names(), self.location.contains("://"));
+        let (name, rows) = self.names();
+        // Athena and Redshift read only from S3.
+        let is_in_bucket = self.location.starts_with("s3://")
+            || (engine == Engine::Trino && self.location.contains("://"));
         let folder = if is_in_bucket { self.location } else { NO_BUCKET };
         let folder = match engine {
             Engine::Trino => folder.replace('\'', "''"),
@@ -82,7 +104,7 @@ impl Dataset<'_> {
             Vec::from_iter(typed.chain([(REST.to_owned(), engine.type_of(ColumnType::Json))]));
         let shown =
             Vec::from_iter(columns.iter().map(|(name, _)| format!("\"{name}\""))).join(", ");
-        if self.layout == Layout::History {
+        if self.layout != Layout::Items {
             columns.extend(
                 EVENT_COLUMNS.map(|name| (name.to_owned(), engine.type_of(ColumnType::String))),
             );
@@ -117,11 +139,15 @@ impl Dataset<'_> {
             Engine::Trino => format!(
                 "CREATE TABLE {table} (\n{columns}\n)\nWITH (external_location = '{folder}', format = 'PARQUET');\n"
             ),
-            _ => format!(
+            Engine::Athena => format!(
                 "CREATE EXTERNAL TABLE {table} (\n{columns}\n)\nSTORED AS PARQUET\nLOCATION '{folder}';\n"
             ),
+            // By default, a value beyond the length of its type reads as NULL.
+            Engine::Redshift => format!(
+                "CREATE EXTERNAL TABLE {table} (\n{columns}\n)\nSTORED AS PARQUET\nLOCATION '{folder}'\nTABLE PROPERTIES ('surplus_char_handling' = 'FAIL');\n"
+            ),
         };
-        if self.layout == Layout::History {
+        if self.layout != Layout::Items {
             script += &format!(
                 "\n{}{binding};\n",
                 newest_state(&name, &shown, &format!("{schema}\"{rows}\""))

@@ -32,6 +32,8 @@ pub enum Layout {
     Items,
     /// Each row is a version of an item, with its [`Event`].
     History,
+    /// As [`Self::History`], in a copy that release 0.4 began. It declares the time as local, and all files of a copy must agree.
+    LocalHistory,
 }
 
 /// Where a row of a history comes from.
@@ -84,9 +86,9 @@ impl<W: Write + Send> Writer<W> {
     pub fn new(out: W, schema: &Schema, layout: Layout) -> Result<Self> {
         let typed = schema.0.iter().map(|column| field(&column.name, column.kind));
         let mut fields = Vec::from_iter(typed.chain([field(REST, ColumnType::Json)]));
-        if layout == Layout::History {
+        if layout != Layout::Items {
             fields.extend(EVENT_COLUMNS.map(|name| field(name, ColumnType::String)));
-            let time = LogicalType::timestamp(false, TimeUnit::MILLIS);
+            let time = LogicalType::timestamp(layout == Layout::History, TimeUnit::MILLIS);
             fields.push(
                 Type::primitive_type_builder(TIME, Physical::INT64)
                     .with_logical_type(Some(time))
@@ -109,7 +111,7 @@ impl<W: Write + Send> Writer<W> {
         Ok(Self { file, schema: schema.clone(), columns, buffered_bytes: 0 })
     }
 
-    /// Adds a row. Only a [`Layout::History`] keeps the `event`.
+    /// Adds a row. Only a history keeps the `event`.
     ///
     /// # Errors
     /// The output fails.

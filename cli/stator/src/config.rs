@@ -6,6 +6,7 @@ mod cluster;
 mod connection;
 mod figures;
 mod gateway;
+mod help;
 mod items;
 mod maintenance;
 mod migrate;
@@ -73,6 +74,7 @@ pub enum Command {
     /// Show nodes, replica groups and caches, and any problems with their remedies.
     Status(StatusOptions),
     /// List the tables, or describe one.
+    #[command(aliases = ["describe", "describe-table", "list-tables"])]
     Tables(TablesOptions),
     /// Create a table, and wait until it is active.
     CreateTable(CreateTableOptions),
@@ -171,7 +173,7 @@ impl Cli {
         let program = env::args_os().next().unwrap_or_default();
         let is_plugin = Path::new(&program).file_stem().is_some_and(|name| name == PLUGIN_NAME);
         let name = if is_plugin { "kubectl stator" } else { "stator" };
-        let matches = Self::command().bin_name(name).get_matches();
+        let matches = help::grouped(Self::command()).bin_name(name).get_matches();
         let cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         (cli, Invocation::new(is_plugin, &matches))
     }
@@ -183,7 +185,7 @@ pub struct ImportOptions {
     /// The table. It must exist.
     #[arg(value_name = "TABLE")]
     first: PathBuf,
-    /// The files; `-` is standard input.
+    /// The files, or folders of Parquet files; `-` is standard input.
     #[arg(required_unless_present = "table")]
     files: Vec<PathBuf>,
     /// The table, in place of the first argument.
@@ -198,7 +200,7 @@ pub struct ImportOptions {
     /// CSV: the names of the columns, separated by commas. The first line is then an item.
     #[arg(long, value_delimiter = ',')]
     pub columns: Option<Vec<String>>,
-    /// CSV: the types of columns, such as total=N,paid=BOOL. Types: S, N, B, BOOL, L, M, SS, NS, BS, JSON.
+    /// CSV and Parquet: the types of columns, such as total=N,paid=BOOL. Types: S, N, B, BOOL, L, M, SS, NS, BS, JSON.
     #[arg(long, value_name = "NAME=TYPE", value_delimiter = ',', value_parser = column_type)]
     pub types: Vec<(String, ColumnType)>,
     /// CSV: read values that look like numbers, booleans or JSON as such. Default: they are strings.
@@ -210,6 +212,12 @@ pub struct ImportOptions {
     /// CSV: strip the apostrophes that `export --format spreadsheet` puts in front of formulas.
     #[arg(long)]
     pub apostrophes: bool,
+    /// Parquet: how many decimal places timestamps get. Default: fixed, unless the table has keys in the short spelling; then you must choose.
+    #[arg(long, value_enum, value_name = "SPELLING")]
+    pub timestamps: Option<Timestamps>,
+    /// Parquet: treat NaN as NULL. Default: its row is left out.
+    #[arg(long)]
+    pub nan_as_null: bool,
     /// Read the file as Windows-1252 instead of Unicode.
     #[arg(long)]
     pub windows_1252: bool,
@@ -228,6 +236,15 @@ pub struct ImportOptions {
     /// Validate the files without writing any items.
     #[arg(long)]
     pub dry_run: bool,
+}
+
+/// The spelling of imported timestamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Timestamps {
+    /// As many as the column's unit has, so that they sort by time: 12:00:00.100Z.
+    Fixed,
+    /// Without trailing zeros, as in release 0.4: 12:00:00.1Z.
+    Short,
 }
 
 impl ImportOptions {

@@ -34,6 +34,12 @@ impl Destination {
         if let Some(ending) = OTHER_COMPRESSIONS.into_iter().find(is_ending) {
             bail!("a .{ending} file cannot be written: use the extension .gz");
         }
+        if path.is_dir() || path.to_string_lossy().ends_with('/') {
+            bail!(
+                "{} is a folder: name a file, or for a folder of Parquet files its file:// URL",
+                path.display()
+            );
+        }
         if !replace && path.exists() {
             bail!("{} exists; --force replaces it", path.display());
         }

@@ -12,6 +12,7 @@ mod spool;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
 use stator_client::Patience;
 use stator_consumer::target::{FilesConfig, Store};
 use stator_kit::task::{TaskOwner, blocking};
@@ -75,6 +76,11 @@ async fn write<F: Future<Output = Result<()>>>(
     let url = name.contains("://").then_some(name.as_str());
     let format =
         options.format.or_else(|| FileFormat::of_name(&name)).unwrap_or(FileFormat::DynamodbJson);
+    if options.format.is_none() && FileFormat::from_str(&name, true).is_ok() {
+        say(&format!(
+            "note: -o names the file, so this writes DynamoDB JSON to ./{name}; for the format, use --format {name}"
+        ));
+    }
     let mut output = if format == FileFormat::Parquet {
         Output::Parquet(ParquetFiles::open(&subject, url, options, tasks).await?)
     } else {

@@ -4,8 +4,11 @@
 //! same key the later one wins, as if the file were written row by row. With `--if-absent` the earlier one stays.
 
 mod checkpoint;
+mod dataset;
 mod reader;
 mod report;
+mod rules;
+mod source;
 mod writer;
 
 use std::fs::Metadata;
@@ -18,12 +21,13 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use futures::future::join_all;
 use stator_client::Client;
-use stator_kit::task::TaskOwner;
+use stator_kit::task::{TaskOwner, blocking};
 use tokio::sync::mpsc;
 
 use self::checkpoint::Position;
-use self::reader::{Files, Source};
+use self::reader::Files;
 use self::report::Report;
+use self::source::Sources;
 use self::writer::{Batch, Writer};
 use crate::config::ImportOptions;
 use crate::output::say;
@@ -68,8 +72,18 @@ pub async fn run(
 ) -> Result<ExitCode> {
     check_rejects(&options)?;
     let table = Table::describe(&client, options.table()).await?;
-    let sources = Source::all(&options)?;
-    let bar = progress::bytes(Source::total_bytes(&sources));
+    let keys = table.keys.clone();
+    let (sources, options) =
+        blocking::spawn(move || (Sources::open(&options, &keys), options)).await?;
+    let sources = sources?;
+    for (notice, file) in &sources.notices {
+        say(&format!("{file}: {notice}"));
+    }
+    if options.timestamps.is_none() {
+        rules::check_spelling(&client, &table.name, &sources.timestamp_keys).await?;
+    }
+    let ttl_attribute = rules::ttl_attribute(&client, &table.name).await;
+    let bar = progress::bytes(sources.total_bytes());
     let report = Arc::new(Report::new(options.rejects.as_deref(), options.skip_rows, bar.clone())?);
     if !options.if_absent && !options.dry_run {
         report.say("rows overwrite existing items with the same key; --if-absent keeps them");
@@ -91,7 +105,7 @@ pub async fn run(
         };
         running.push(writer.run(batches));
     }
-    let files = Files { keys: table.keys, report: Arc::clone(&report), bar, queues };
+    let files = Files { table, ttl_attribute, report: Arc::clone(&report), bar, queues };
     let read = tasks.spawn_blocking("read files", move || files.read(sources));
     let (written, read) = futures::join!(join_all(running), read);
     let failure = written.into_iter().find_map(Result::err);

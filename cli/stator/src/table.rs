@@ -22,7 +22,7 @@ pub struct Table {
     pub keys: TableKeys,
     /// As the service last counted them, hours ago perhaps.
     pub item_count: u64,
-    description: Description,
+    pub(crate) description: Description,
 }
 
 /// The parts of DescribeTable's answer that are used here.

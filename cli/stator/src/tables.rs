@@ -2,6 +2,7 @@
 
 mod change;
 mod requests;
+pub(crate) mod skipped;
 
 use std::process::ExitCode;
 

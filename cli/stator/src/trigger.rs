@@ -32,8 +32,9 @@ pub(crate) async fn run(target: &Target, command: TriggerCommand) -> Result<Exit
         TriggerCommand::Run(options) => return Box::pin(worker::run(target, *options)).await,
         TriggerCommand::Status { trigger, output } => {
             let link = link().await?;
-            let (_, found) = find(&link.api, &trigger).await?;
-            return status::show(&trigger, &found, now(&link.api), output).await;
+            let (state, found) = find(&link.api, &trigger).await?;
+            let notes = stator_consumer::target::parquet_notes(&state).await?;
+            return status::show(&trigger, &found, notes, now(&link.api), output).await;
         }
         TriggerCommand::List { state_table, output } => {
             status::list(&link().await?.api, &state_table, output).await?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{Certificate, ClientOptions, ObjectStoreExt as _, RetryConfig};
 use stator_kit::task::boxed;
@@ -135,6 +136,64 @@ impl Sink {
     #[boxed]
     pub async fn read(&self, parts: &[String], range: Range<u64>) -> Result<Bytes, String> {
         self.answer(self.client.store.get_range(&self.path(parts), range)).await
+    }
+
+    /// Returns a small file in one request, so that it is whole even if somebody replaces it. `None` if there is none.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    #[boxed]
+    pub async fn read_whole(&self, parts: &[String]) -> Result<Option<Bytes>, String> {
+        self.answer(async {
+            match self.client.store.get(&self.path(parts)).await {
+                Err(error) if is_missing(self.service, &error) => Ok(None),
+                found => found?.bytes().await.map(Some),
+            }
+        })
+        .await
+    }
+
+    /// Returns up to `count` names of files directly in a folder, of those that `is_wanted` accepts.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    #[boxed]
+    pub async fn list(
+        &self,
+        folder: &[String],
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        count: usize,
+    ) -> Result<Vec<String>, String> {
+        let folder = self.path(folder);
+        let (mut files, mut names) = (self.client.store.list(Some(&folder)), Vec::new());
+        while names.len() < count
+            && let Some(file) = self.answer(files.try_next()).await?
+        {
+            let is_inside = |name: &&str| file.location == folder.clone().join(*name);
+            names.extend(
+                file.location
+                    .filename()
+                    .filter(is_inside)
+                    .filter(|it| is_wanted(it))
+                    .map(str::to_owned),
+            );
+        }
+        Ok(names)
+    }
+
+    /// Deletes a file, if it exists.
+    ///
+    /// # Errors
+    /// As [`Self::put`].
+    #[boxed]
+    pub async fn delete(&self, parts: &[String]) -> Result<(), String> {
+        self.answer(async {
+            match self.client.store.delete(&self.path(parts)).await {
+                Err(error) if is_missing(self.service, &error) => Ok(()),
+                outcome => outcome,
+            }
+        })
+        .await
     }
 
     fn path(&self, parts: &[String]) -> Path {

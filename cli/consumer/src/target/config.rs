@@ -56,6 +56,8 @@ pub struct FilesConfig {
     pub(super) format: Option<FilesFormat>,
     #[serde(default)]
     pub(super) columns: Vec<DeclaredColumn>,
+    /// If set, a Parquet copy is renewed as it ages, and its files are deleted this long after the next copy is complete.
+    pub(super) retire_after_seconds: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

@@ -51,6 +51,10 @@ impl Files {
         tasks: &TaskOwner,
     ) -> Result<Self> {
         ensure!(config.columns.is_empty(), "Columns needs the Format PARQUET");
+        ensure!(
+            config.retire_after_seconds.is_none(),
+            "RetireAfterSeconds needs the Format PARQUET"
+        );
         Ok(Self { store: Store::open(config, tasks).await?, source })
     }
 

@@ -9,32 +9,42 @@
 //!
 //! Each epoch of the reader gets its own copy, because changes may be missing between two epochs. The scan begins after the epoch's
 //! start is fixed. So an item has either a change in that epoch, or the value that the scan has read.
+//! With `RetireAfterSeconds`, `renewal` also begins copies within an epoch.
 
 mod copy;
+mod renewal;
+
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stator_exchange::TableKeys;
-use stator_kit::task::{TaskOwner, blocking};
+use stator_kit::task::{TaskOwner, blocking, boxed};
 use stator_model::Item;
 use stator_model::json::{item_to_json, parse_item};
 use stator_model::key::KeyAttribute;
 use stator_parquet::{Census, ColumnType, Coverage, Dataset, Event, Layout, Schema, Writer};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
-use self::copy::TableCopy;
+use self::copy::{CopyId, ScanState, TableCopy};
 use super::change::{Change, fingerprint, malformed};
 use super::files::sortable_number;
 use super::{Batch, FilesConfig, Source, Store, TargetConfig};
 use crate::migration::{Pacer, ReadRate};
-use crate::state::StateTable;
+use crate::state::{Entry, StateTable};
 
 /// The entry of the state table that has the [`TableCopy`].
 const ENTRY: &str = "parquet";
 const DATASET_FILE: &str = "dataset.json";
 const START_AFRESH: &str = "replay the trigger from the present time to begin a new copy";
 const ATTEMPTS_MAX: usize = 20;
+const ID_FORMAT: &str = "%Y%m%dT%H%M%SZ";
+/// The batches that a worker converts at once. Parsed items take several times the memory of their records.
+const CONVERSIONS_MAX: usize = 4;
+/// Keeps the entry small, because each file rewrites it.
+const NOTES_MAX: usize = 20;
 /// The share of the table's read capacity that a scan uses.
 const READ_RATE: ReadRate = ReadRate::PercentOfCapacity(50);
 
@@ -47,7 +57,14 @@ pub(super) struct Parquet {
     owner: Owner,
     keys: Vec<KeyAttribute>,
     declared: Vec<(String, ColumnType)>,
+    /// The grace period of replaced copies. `None` if copies are neither renewed nor deleted.
+    retire_after: Option<Duration>,
     pacer: Pacer,
+    conversions: Semaphore,
+    /// Held while this worker scans, because a shard may deliver several batches at once.
+    scanning: Mutex<()>,
+    /// Held while this worker deletes earlier copies.
+    retiring: Mutex<()>,
     /// What this worker last wrote to [`DATASET_FILE`].
     published: Mutex<Option<Published>>,
 }
@@ -59,6 +76,12 @@ struct Published {
     copy: i64,
     columns: Schema,
     owner: Owner,
+    /// The columns of the earlier copies that may still be in the folder, the latest first.
+    #[serde(default)]
+    earlier_columns: Schema,
+    /// `false` in a copy that release 0.4 began.
+    #[serde(default)]
+    has_utc_times: bool,
 }
 
 /// Who writes into a folder. The view shows only the newest copy, so a second writer would hide the first.
@@ -69,6 +92,18 @@ struct Owner {
     table_id: String,
 }
 
+/// Returns what a query of a trigger's Parquet copy would miss. It is empty for other targets.
+///
+/// # Errors
+/// The state table cannot be read.
+#[boxed]
+pub async fn parquet_notes(state: &StateTable) -> Result<Vec<String>> {
+    let Some(entry) = state.get::<TableCopy>(ENTRY).await? else { return Ok(Vec::new()) };
+    let TableCopy { notes, unseen, scan, .. } = entry.value;
+    let unseen = unseen.iter().filter(|_| scan == ScanState::Ended).map(|name| unseen_note(name));
+    Ok(unseen.chain(notes).collect())
+}
+
 impl Parquet {
     pub(super) async fn open(
         config: &FilesConfig,
@@ -76,6 +111,12 @@ impl Parquet {
         state: StateTable,
         tasks: &TaskOwner,
     ) -> Result<Self> {
+        let mut checked = Schema::default();
+        config
+            .declared()
+            .iter()
+            .try_for_each(|(name, kind)| checked.declare(name, *kind))
+            .context("Columns")?;
         let described: Value =
             state.client().read("DescribeTable", &json!({"TableName": source.table})).await?;
         let member =
@@ -104,6 +145,10 @@ impl Parquet {
             },
             declared: config.declared(),
             pacer: Pacer::of_table(READ_RATE, member(""))?,
+            retire_after: config.retire_after_seconds.map(|it| Duration::from_secs(it.into())),
+            conversions: Semaphore::new(CONVERSIONS_MAX),
+            scanning: Mutex::default(),
+            retiring: Mutex::default(),
             published: Mutex::default(),
             source,
             state,
@@ -111,9 +156,28 @@ impl Parquet {
     }
 
     pub(super) async fn deliver(&self, batch: &Batch<'_>) -> Result<()> {
-        let Some(first) = batch.records.first() else { return Ok(()) };
-        let mut rows = Vec::new();
-        for record in batch.records {
+        let mut copy = self.current(batch.epoch).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let id = copy.id();
+            let outcome = match self.write_changes(copy, batch).await {
+                Ok(written) => self.maintain(written, batch.shard_id).await,
+                Err(error) => Err(error),
+            };
+            let Err(error) = outcome else { return Ok(()) };
+            // If another shard has begun the next copy meanwhile, the batch belongs there.
+            match self.current(batch.epoch).await {
+                Ok(next) if next.id() != id => copy = next,
+                _ => return Err(error),
+            }
+        }
+        bail!("other workers keep beginning new copies")
+    }
+
+    async fn write_changes(&self, copy: TableCopy, batch: &Batch<'_>) -> Result<TableCopy> {
+        let records = || batch.records.iter().filter(|it| Some(it.created) > copy.age.cutoff);
+        let Some(first) = records().next() else { return Ok(copy) };
+        let (_permit, mut rows) = (self.conversions.acquire().await?, Vec::new());
+        for record in records() {
             let Change { event_name, dynamodb, .. } = Change::of(record)?;
             let image =
                 if event_name == "REMOVE" { Some(&*record.keys) } else { dynamodb.new_image };
@@ -126,21 +190,15 @@ impl Parquet {
         let numbers = batch.records.iter().map(|record| record.sequence_number.as_str());
         let hash = fingerprint([batch.shard_id].into_iter().chain(numbers).map(str::as_bytes));
         self.write(
-            batch.epoch,
-            &format!("changes-{}-{hash}", first.created.strftime("%Y%m%dT%H%M%SZ")),
+            copy.id(),
+            &format!("changes-{}-{hash}", first.created.strftime(ID_FORMAT)),
             rows,
         )
         .await
     }
 
     /// Returns a row without its copy, which [`Self::write`] sets.
-    fn row(
-        &self,
-        item: Item,
-        name: String,
-        sequence: String,
-        time: jiff::Timestamp,
-    ) -> (Item, Event) {
+    fn row(&self, item: Item, name: String, sequence: String, time: Timestamp) -> (Item, Event) {
         let key = self
             .keys
             .iter()
@@ -149,18 +207,25 @@ impl Parquet {
         (item, Event { copy: String::new(), name, key, sequence, time })
     }
 
-    /// Writes one file. First, the workers agree on columns for its new attributes.
-    async fn write(&self, epoch: u64, name: &str, rows: Vec<(Item, Event)>) -> Result<()> {
+    /// Writes one file, and returns the copy with it. First, the workers agree on columns for its new attributes.
+    async fn write(&self, id: CopyId, name: &str, rows: Vec<(Item, Event)>) -> Result<TableCopy> {
         let mut census = Census::default();
         rows.iter().for_each(|(item, _)| census.add(item));
-        let TableCopy { dataset, newest_file, .. } = self.ready(epoch, &census).await?;
+        let TableCopy { dataset, newest_file, notes, .. } = self.ready(id, &census).await?;
+        let warnings = census.warnings(&dataset.columns, &self.declared);
+        for note in warnings.iter().filter(|it| notes.len() < NOTES_MAX && !notes.contains(*it)) {
+            tracing::warn!(note, "a query of the copy may miss values");
+        }
         let is_scanned = rows.first().is_some_and(|(_, event)| event.name == Event::COPY);
-        let id = jiff::Timestamp::from_second(dataset.copy)?.strftime("%Y%m%dT%H%M%SZ").to_string();
-        let path = self.path(&format!("data/{id}-{name}.parquet"));
+        let changes = rows.iter().filter(|(_, event)| !event.sequence.is_empty());
+        let (newest_change, count) =
+            (changes.map(|(_, event)| event.time).max(), rows.len() as u64);
+        let copy = id_text(id.copy)?;
+        let path = self.path(&format!("data/{copy}-{name}.parquet"));
         let file = blocking::spawn(move || {
-            let mut file = Writer::new(Vec::new(), &dataset.columns, Layout::History)?;
+            let mut file = Writer::new(Vec::new(), &dataset.columns, dataset.layout())?;
             for (item, event) in rows {
-                file.write(item, Some(Event { copy: id.clone(), ..event }))?;
+                file.write(item, Some(Event { copy: copy.clone(), ..event }))?;
             }
             file.finish()
         });
@@ -168,39 +233,60 @@ impl Parquet {
         let record = |copy: &mut TableCopy| {
             if is_scanned {
                 copy.first_part.get_or_insert_with(|| path.clone());
+                copy.age.add_scanned(count);
+            } else if newest_change.is_some() {
+                copy.age.add_changes(count, newest_change);
             }
             // If another shard has recorded a file meanwhile, that is as new.
             if copy.newest_file == newest_file {
                 copy.newest_file = Some(path.clone());
             }
+            warnings.iter().for_each(|note| copy.add_note(note));
+            copy.unseen.retain(|name| !census.has(name));
             Ok(())
         };
-        self.change(epoch, record).await.map(drop)
+        self.change(id, record).await
+    }
+
+    /// Reports something in the log and in the trigger's status.
+    async fn note(&self, id: CopyId, note: String) -> Result<()> {
+        tracing::warn!(note, "the copy needs attention");
+        let add = |copy: &mut TableCopy| {
+            copy.add_note(&note);
+            Ok(())
+        };
+        self.change(id, add).await.map(drop)
     }
 
     /// Returns the copy with columns for `census`, once it is published. Fails if the folder was emptied, expired or rolled back.
-    async fn ready(&self, epoch: u64, census: &Census) -> Result<TableCopy> {
-        let copy = self.change(epoch, |copy| self.add_columns(copy, census)).await?;
+    async fn ready(&self, id: CopyId, census: &Census) -> Result<TableCopy> {
+        let copy = self.change(id, |copy| self.add_columns(copy, census)).await?;
         for path in copy.first_part.iter().chain(&copy.newest_file) {
-            ensure!(
-                self.store.size(path).await?.is_some(),
-                "the store has lost {path}, so the view is incomplete; {START_AFRESH}"
-            );
+            self.check_stored(path).await?;
         }
-        self.publish(epoch, copy.dataset.clone()).await.map(|()| copy)
+        self.publish(id.epoch, copy.dataset.clone()).await.map(|()| copy)
+    }
+
+    async fn check_stored(&self, path: &str) -> Result<()> {
+        ensure!(
+            self.store.size(path).await?.is_some(),
+            "the store has lost {path}, so the view is incomplete; {START_AFRESH}"
+        );
+        Ok(())
     }
 
     async fn stored_dataset(&self) -> Result<Option<Published>> {
-        let json = self.store.get(&self.path(DATASET_FILE), Vec::new()).await?;
+        let json = self.store.read_whole(&self.path(DATASET_FILE)).await?;
         json.map(|json| serde_json::from_slice(&json))
             .transpose()
             .with_context(|| format!("{DATASET_FILE} in the store is damaged; delete it"))
     }
 
     fn add_columns(&self, copy: &mut TableCopy, census: &Census) -> Result<()> {
+        let Published { columns, earlier_columns, .. } = &mut copy.dataset;
         let added =
-            census.extend(&mut copy.dataset.columns, &self.keys, &self.declared, Coverage::Sample);
-        added.map_err(|error| anyhow!("{error}; correct Columns, or choose another Url"))
+            census.extend(columns, &self.keys, &self.declared, earlier_columns, Coverage::Sample);
+        added.map_err(|error| anyhow!("{error}; correct Columns, or {START_AFRESH}"))
     }
 
     /// Writes the columns and the statements, until they are the newest that any worker has.
@@ -220,32 +306,43 @@ impl Parquet {
                 .put(&self.path(DATASET_FILE), serde_json::to_vec_pretty(&dataset)?.into())
                 .await?;
             let (table, location) = (&self.source.table, &self.store.location(&self.path("data/")));
+            let (schema, earlier) = (&dataset.columns, &dataset.earlier_columns);
             for (name, script) in
-                (Dataset { table, location, schema: &dataset.columns, layout: Layout::History })
-                    .scripts()
+                (Dataset { table, location, schema, earlier, layout: dataset.layout() }).scripts()
             {
                 self.store.put(&self.path(name), script.into()).await?;
             }
-            let newest = self.change(epoch, |_| Ok(())).await?.dataset;
+            let newest = self.current(epoch).await?.dataset;
             *published = Some(std::mem::replace(&mut dataset, newest));
         }
         Ok(())
     }
 
-    /// Edits the copy of `epoch` in the state table, and returns it.
+    /// Returns the newest copy of `epoch`.
+    async fn current(&self, epoch: u64) -> Result<TableCopy> {
+        self.entry(epoch).await.map(|entry| entry.value)
+    }
+
+    async fn entry(&self, epoch: u64) -> Result<Entry<TableCopy>> {
+        let entry = self.state.get::<TableCopy>(ENTRY).await?;
+        let entry = entry.context("the state of the copy was deleted")?;
+        ensure!(
+            entry.value.epoch == epoch && entry.value.address == self.address,
+            "a newer copy has begun"
+        );
+        Ok(entry)
+    }
+
+    /// Edits a copy in the state table, and returns it. Fails if it is no longer the newest.
     async fn change(
         &self,
-        epoch: u64,
+        id: CopyId,
         edit: impl Fn(&mut TableCopy) -> Result<()>,
     ) -> Result<TableCopy> {
         for _ in 0..ATTEMPTS_MAX {
-            let entry = self
-                .state
-                .get::<TableCopy>(ENTRY)
-                .await?
-                .context("the state of the copy was deleted")?;
+            let entry = self.entry(id.epoch).await?;
             let mut copy = entry.value.clone();
-            ensure!(copy.epoch == epoch && copy.address == self.address, "a newer copy has begun");
+            ensure!(copy.id() == id, "a newer copy has begun");
             edit(&mut copy)?;
             if copy == entry.value
                 || self.state.swap(ENTRY, Some(&entry.version), &copy).await?.is_some()
@@ -259,4 +356,19 @@ impl Parquet {
     fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.source.table)
     }
+}
+
+impl Published {
+    fn layout(&self) -> Layout {
+        if self.has_utc_times { Layout::History } else { Layout::LocalHistory }
+    }
+}
+
+/// Returns the id of a copy as its files have it.
+fn id_text(copy: i64) -> Result<String> {
+    Ok(Timestamp::from_second(copy)?.strftime(ID_FORMAT).to_string())
+}
+
+fn unseen_note(attribute: &str) -> String {
+    format!("no item has the attribute {attribute:?}, which Columns names")
 }

@@ -74,6 +74,37 @@ impl Store {
         self.sink.current().size(&parts(path)).await.map_err(|reason| unreadable(path, &reason))
     }
 
+    /// Returns a small file that others may be replacing. `None` if there is none.
+    pub(super) async fn read_whole(&self, path: &str) -> Result<Option<Bytes>> {
+        self.sink
+            .current()
+            .read_whole(&parts(path))
+            .await
+            .map_err(|reason| unreadable(path, &reason))
+    }
+
+    /// Returns up to `count` names of files in `folder`, of those that `is_wanted` accepts.
+    pub(super) async fn list(
+        &self,
+        folder: &str,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+        count: usize,
+    ) -> Result<Vec<String>> {
+        self.sink
+            .current()
+            .list(&parts(folder), is_wanted, count)
+            .await
+            .map_err(|reason| unreadable(folder, &reason))
+    }
+
+    pub(super) async fn delete(&self, path: &str) -> Result<()> {
+        self.sink
+            .current()
+            .delete(&parts(path))
+            .await
+            .map_err(|reason| anyhow!("cannot delete from the store: {reason}"))
+    }
+
     /// Copies a file to `out`, and returns that. `None` if there is no such file.
     ///
     /// # Errors

@@ -143,6 +143,9 @@ pub struct TriggerSettingsOptions {
     /// Keep a copy of the table, and its changes, as Parquet files at --url.
     #[arg(long, requires = "url")]
     pub parquet: bool,
+    /// Renew the Parquet copy as it ages, and delete its predecessor, with that part of the history, this long afterwards.
+    #[arg(long, value_name = "SECONDS", requires = "parquet")]
+    pub retire_after_seconds: Option<u32>,
     /// The most records in a batch. Default: 100, and 10000 for files.
     #[arg(long, value_name = "RECORDS")]
     pub batch_size: Option<u32>,

@@ -15,7 +15,7 @@ use super::spool::Spool;
 use super::{Subject, open_store};
 use crate::config::ExportOptions;
 use crate::destination::Destination;
-use crate::output::say;
+use crate::output::{say, shell_word};
 
 /// A file in a store ends with the row group that passes this size. It is built in memory.
 const PART_BYTES: usize = 16 << 20;
@@ -46,9 +46,15 @@ impl ParquetFiles {
     ) -> Result<Self> {
         let mut schema = Schema::default();
         options.types.iter().try_for_each(|(name, kind)| schema.declare(name, *kind))?;
-        let scripts = Dataset { table: "", location: "", schema: &schema, layout: Layout::Items }
-            .scripts()
-            .map(|(name, _)| name);
+        let scripts = Dataset {
+            table: "",
+            location: "",
+            schema: &schema,
+            earlier: &schema,
+            layout: Layout::Items,
+        }
+        .scripts()
+        .map(|(name, _)| name);
         let output = if let Some(url) = url {
             let store = open_store(url, options, tasks).await?;
             for path in scripts.into_iter().chain([part(0).as_str()]) {
@@ -93,13 +99,32 @@ impl ParquetFiles {
     /// Writes the files, and then their scripts.
     pub(super) async fn publish(self) -> Result<()> {
         let (mut schema, mut items) = (Schema::default(), self.waiting.into_items()?.peekable());
-        self.census.extend(&mut schema, &self.keys, &self.declared, Coverage::All)?;
-        for warning in self.census.warnings(&schema) {
+        let none = Schema::default();
+        self.census.extend(&mut schema, &self.keys, &self.declared, &none, Coverage::All)?;
+        if items.peek().is_some() {
+            for (name, _) in self.declared.iter().filter(|(name, _)| !self.census.has(name)) {
+                say(&format!("note: no item has the attribute {name:?}"));
+            }
+        }
+        for warning in self.census.warnings(&schema, &self.declared) {
             say(&format!("note: {warning}"));
         }
+        let inferred = schema.inferred_number_types(&self.declared).join(",");
+        if !inferred.is_empty() {
+            say(&format!(
+                "note: another export may infer other types; to query both together, choose them with --types {}",
+                shell_word(&inferred)
+            ));
+        }
         let scripts = |location: &str| {
-            Dataset { table: &self.table, location, schema: &schema, layout: Layout::Items }
-                .scripts()
+            Dataset {
+                table: &self.table,
+                location,
+                schema: &schema,
+                earlier: &none,
+                layout: Layout::Items,
+            }
+            .scripts()
         };
         match self.output {
             Output::File(file, path) => {

@@ -45,6 +45,11 @@ impl Checkpoint {
         self.rows.lock().read.min(self.skipped)
     }
 
+    /// Returns how many rows were read, and have no outcome yet.
+    pub(super) fn rows_pending(&self) -> u64 {
+        self.rows.lock().pending.len() as u64
+    }
+
     pub(super) fn position(&self) -> Position {
         let rows = self.rows.lock();
         let first = rows.pending.first().copied();

@@ -25,8 +25,31 @@ pub(super) struct RowOrigin {
     pub(super) number: u64,
 }
 
+/// The parts of the input that no row has come from yet.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Unread {
+    /// Those of Parquet files, which state their number.
+    rows: u64,
+    /// The other files, until their end.
+    pub(super) text_files: u64,
+    /// The lines that were skipped behind a syntax error, and may have more rows.
+    pub(super) lines: u64,
+}
+
+impl Unread {
+    pub(super) fn add_rows(&mut self, rows: u64) {
+        self.rows = self.rows.saturating_add(rows);
+    }
+
+    /// A file may have been replaced since its rows were counted.
+    pub(super) fn take_row(&mut self) {
+        self.rows = self.rows.saturating_sub(1);
+    }
+}
+
 pub(super) struct Report {
     pub(super) checkpoint: Checkpoint,
+    pub(super) unread: Mutex<Unread>,
     accepted: AtomicU64,
     kept: AtomicU64,
     left_out: AtomicU64,
@@ -45,6 +68,7 @@ impl Report {
         let rejects = rejects.map(|file| Mutex::new(BufWriter::new(file)));
         Ok(Self {
             checkpoint: Checkpoint::new(skip_rows),
+            unread: Mutex::default(),
             kept: AtomicU64::new(0),
             accepted: AtomicU64::new(0),
             left_out: AtomicU64::new(0),
@@ -53,13 +77,13 @@ impl Report {
         })
     }
 
-    /// Counts items that are in the table, or would be.
+    /// Counts rows that were written, or would be. Rows with the same key become one item.
     pub(super) fn accepted<'r>(&self, rows: impl IntoIterator<Item = &'r RowOrigin>) {
         for row in rows {
             self.accepted.fetch_add(1, Ordering::Relaxed);
             self.checkpoint.finish_row(row.number);
         }
-        self.bar.set_message(format!("{} items", self.accepted.load(Ordering::Relaxed)));
+        self.bar.set_message(format!("{} rows", self.accepted.load(Ordering::Relaxed)));
     }
 
     /// Counts a row whose key the table already has.
@@ -101,11 +125,16 @@ impl Report {
         }
         let accepted = self.accepted.load(Ordering::Relaxed);
         let what = if dry_run { "could be written" } else { "written" };
-        let mut summary = format!("{} {what}", counted(accepted, "item"));
+        let mut summary = format!("{} {what}", counted(accepted, "row"));
+        let unread = *self.unread.lock();
         for (count, noun, outcome) in [
             (self.kept.load(Ordering::Relaxed), "existing item", "kept"),
             (self.left_out(), "row", "left out"),
             (self.checkpoint.rows_skipped(), "row", "skipped"),
+            (self.checkpoint.rows_pending(), "row", "not confirmed"),
+            (unread.rows, "row", "not read"),
+            (unread.lines, "line", "not read to the end"),
+            (unread.text_files, "file", "not read to the end"),
         ] {
             if count > 0 {
                 summary += &format!(", {} {outcome}", counted(count, noun));
@@ -128,9 +157,9 @@ mod tests {
         let report = Report::new(None, 0, ProgressBar::hidden()).unwrap();
         let row = RowOrigin { file: "a.csv".into(), line: 2, number: 0 };
         report.accepted([&row]);
-        assert_eq!(report.summary(false), "1 item written");
+        assert_eq!(report.summary(false), "1 row written");
         report.accepted([&row]);
         report.leave_out(&row, "it has no key");
-        assert_eq!(report.summary(true), "2 items could be written, 1 row left out");
+        assert_eq!(report.summary(true), "2 rows could be written, 1 row left out");
     }
 }

@@ -71,6 +71,7 @@ impl Placeholders {
                     "a condition has no placeholders here: write, for example, status = 'open'"
                 ),
                 '!' if rest.starts_with("!=") => ("<>".to_owned(), rest.split_at(2).1),
+                '=' if rest.starts_with("==") => ("=".to_owned(), rest.split_at(2).1),
                 _ => (first.to_string(), rest.split_at(first.len_utf8()).1),
             };
             out += &token;

@@ -121,11 +121,22 @@ async fn print_results(
     listing.finish(&first).await
 }
 
-/// Reads a JSON array, a line of CSV, or what NumPy prints.
+/// Reads a JSON array with or without types, a line of CSV, or what NumPy prints.
 fn parse_vector(text: &str) -> Result<Value> {
-    let words = text
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Typed {
+        #[serde(rename = "N")]
+        number: String,
+    }
+    // Serde would also take a list for a struct.
+    let typed = text.contains('{').then(|| serde_json::from_str(text).ok()).flatten();
+    let typed: Vec<Typed> = typed.unwrap_or_default();
+    let plain = text
         .split(|letter: char| letter.is_whitespace() || ",[]".contains(letter))
-        .filter(|word| !word.is_empty());
+        .filter(|word| typed.is_empty() && !word.is_empty())
+        .map(|word| word.trim_matches('"'));
+    let words = typed.iter().map(|it| it.number.as_str()).chain(plain);
     let number = |word: &str| {
         let float = word.parse::<f32>().ok().filter(|float| float.is_finite());
         let float = float.with_context(|| {

@@ -10,6 +10,7 @@ use stator_model::ErrorCode;
 use stator_model::table::IndexStatus;
 
 use super::requests::{self, Step};
+use super::skipped;
 use crate::config::{CreateTableOptions, DeleteTableOptions, UpdateTableOptions};
 use crate::output::{harmless, say};
 use crate::table::{Description, describe, describe_or_explain};
@@ -32,7 +33,16 @@ pub(crate) async fn update(client: &Client, options: UpdateTableOptions) -> Resu
     if steps.is_empty() {
         say(&format!("table {table} already has these settings"));
     }
-    run_steps(client, table, steps).await
+    let code = run_steps(client, table, steps).await?;
+    for new in &options.settings.vector_index {
+        match skipped::note(client, table, &new.index).await {
+            Ok(note) => note.iter().for_each(|note| say(&format!("note: {note}"))),
+            Err(error) => {
+                say(&format!("note: cannot count the items that the index skips: {error:#}"))
+            }
+        }
+    }
+    Ok(code)
 }
 
 pub(crate) async fn delete(

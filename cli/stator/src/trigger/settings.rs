@@ -20,6 +20,7 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
         table,
         url,
         parquet,
+        retire_after_seconds,
         batch_size,
         starting_position,
         filter,
@@ -47,8 +48,11 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
             !(parquet && is_function),
             "--parquet needs a --url with s3://, gs://, az:// or file://"
         );
-        let config =
-            if parquet { json!({"Url": url, "Format": "PARQUET"}) } else { json!({"Url": url}) };
+        let config = if parquet {
+            json!({"Url": url, "Format": "PARQUET", "RetireAfterSeconds": retire_after_seconds})
+        } else {
+            json!({"Url": url})
+        };
         set("Target", json!({kind: config}));
     }
     if let Some(batch_size) = batch_size {

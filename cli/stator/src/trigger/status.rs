@@ -25,6 +25,9 @@ struct Report<'a> {
     state: &'static str,
     /// What needs attention.
     problems: Vec<String>,
+    /// What a query of a Parquet copy would miss.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
     #[serde(flatten)]
     status: &'a Status,
 }
@@ -36,10 +39,11 @@ pub(super) fn has_workers(status: &Status, now: Timestamp) -> bool {
 pub(super) async fn show(
     TriggerName { name, state_table }: &TriggerName,
     status: &Status,
+    notes: Vec<String>,
     now: Timestamp,
     output: Output,
 ) -> Result<ExitCode> {
-    let report = Report::new(name, state_table, status, now);
+    let report = Report { notes, ..Report::new(name, state_table, status, now) };
     match output {
         Output::Json => print_json(&report).await?,
         Output::Table => print(&report.text()).await?,
@@ -55,7 +59,7 @@ pub(super) async fn list(client: &Client, state_table: &str, output: Output) -> 
         return print_json(&reports).await;
     }
     let rows = reports.iter().map(|report| {
-        let Report { name, state, problems, status } = report;
+        let Report { name, state, problems, status, .. } = report;
         let (delivered, problems) = (report.count(DELIVERED), problems.len().to_string());
         [(*name).into(), status.table.clone(), (*state).into(), report.lag(), delivered, problems]
     });
@@ -153,7 +157,7 @@ impl<'a> Report<'a> {
                  repair the target from the table, then `stator trigger acknowledge {trigger}` clears this"
             ));
         }
-        Self { name, state, problems, status }
+        Self { name, state, problems, notes: Vec::new(), status }
     }
 
     fn count(&self, name: &str) -> String {
@@ -167,7 +171,7 @@ impl<'a> Report<'a> {
     }
 
     fn text(&self) -> String {
-        let Self { name, state, problems, status } = self;
+        let Self { name, state, problems, notes, status } = self;
         let last_error = status.last_error.as_ref();
         let last_error = last_error.map(|error| format!("{:.0}  {}", error.at, error.message));
         let rows = [
@@ -183,6 +187,7 @@ impl<'a> Report<'a> {
             ("Last error", last_error.unwrap_or_else(|| "none".to_owned())),
         ];
         let text = grid(&[], rows.map(|(label, value)| [label.to_owned(), value]));
+        let text = notes.iter().fold(text, |text, note| text + "note: " + &harmless(note) + "\n");
         problems.iter().fold(text, |text, problem| text + "problem: " + &harmless(problem) + "\n")
     }
 }

@@ -1,0 +1,186 @@
+//! Decides what becomes of each column of a file, before its first row is read.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use parquet::basic::Compression;
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::reader::FileReader;
+use stator_exchange::parse_plain_value;
+use stator_model::AttributeValue;
+
+use super::hint::{WriterSchemas, entry};
+use super::leaf::{Leaf, Physical};
+use super::meaning::Meaning;
+use super::shape::{Planner, Shape};
+use super::time::{Clock, Spelling, Time, nanos_of};
+use super::{BATCH_ROWS, DAMAGED, ReadOptions};
+use crate::schema::{ColumnType, METADATA_KEY, REST, Schema};
+use crate::write::EVENT_COLUMNS;
+
+pub(super) struct Plan {
+    pub(super) columns: Vec<Column>,
+    /// One for each leaf.
+    pub(super) meanings: Vec<Meaning>,
+    pub(super) notices: Vec<String>,
+}
+
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) attribute: String,
+    pub(super) shape: Shape,
+}
+
+impl Plan {
+    /// # Errors
+    /// A column cannot become attributes, or it is in doubt what it means.
+    pub(super) fn of(file: &dyn FileReader, options: &ReadOptions) -> Result<Self> {
+        check(file.metadata())?;
+        let about = file.metadata().file_metadata();
+        let own: Option<Schema> = entry(about, METADATA_KEY)
+            .map(serde_json::from_str)
+            .transpose()
+            .context(METADATA_KEY)?;
+        let known = |name: &str| own.as_ref()?.0.iter().find(|column| column.name == name);
+        let (schemas, mut planner, mut columns) =
+            (WriterSchemas::of(about), Planner::default(), Vec::new());
+        for field in about.schema().get_fields() {
+            let (name, shape) =
+                (field.name(), planner.column(field, schemas.column(field.name()))?);
+            if schemas.is_unnamed_index(name) && !options.keys.iter().any(|key| key == name) {
+                planner.notices.push(format!("the column {name:?} is left out: it is the index of a pandas frame, and has no name"));
+                continue;
+            }
+            let attribute = known(name).map_or(name, |column| &column.attribute).to_owned();
+            columns.push(Column { name: name.to_owned(), attribute, shape });
+        }
+        let mut plan = Self { columns, meanings: planner.meanings, notices: planner.notices };
+        let rest = plan.columns.iter().find(|column| column.name == REST);
+        let (is_export, has_annotations) =
+            (rest.is_some(), rest.and_then(|it| plan.meaning(it)) == Some(Meaning::Json));
+        for column in &plan.columns {
+            let meaning = column.shape.scalar().and_then(|leaf| plan.meanings.get_mut(leaf));
+            let given = options.types.iter().rfind(|(name, _)| *name == column.attribute);
+            match (meaning, given) {
+                (Some(meaning @ Meaning::Json), _) if column.name == REST => {
+                    *meaning = Meaning::Text
+                }
+                (meaning, Some((name, given))) => {
+                    let storage =
+                        about.schema_descr().column(column.shape.leaves.start).physical_type();
+                    let typed = meaning
+                        .and_then(|it| it.with_type(*given, storage).map(|typed| *it = typed));
+                    typed.with_context(|| format!("--types cannot change the column {name:?}: it converts strings, and makes seconds (N) of times"))?;
+                }
+                (Some(meaning @ Meaning::Text), None)
+                    if known(&column.name).is_some_and(|it| it.kind == ColumnType::Json) =>
+                {
+                    *meaning = Meaning::Json;
+                }
+                _ => {}
+            }
+        }
+        if is_export && own.is_none() {
+            plan.check_rewritten(file, has_annotations)?;
+        }
+        plan.measure_int96(file, options.spelling)?;
+        Ok(plan)
+    }
+
+    /// Returns the meaning of a column that is not nested.
+    pub(super) fn meaning(&self, column: &Column) -> Option<Meaning> {
+        self.meanings.get(column.shape.scalar()?).copied()
+    }
+
+    /// Looks at an export that another program has saved again. Some turn columns of JSON into columns of strings.
+    fn check_rewritten(&mut self, file: &dyn FileReader, has_annotations: bool) -> Result<()> {
+        let others = || self.columns.iter().filter(|column| column.name != REST);
+        let mut doubtful = Vec::new();
+        for column in
+            others().filter(|it| !has_annotations && self.meaning(it) == Some(Meaning::Text))
+        {
+            let mut has_document = false;
+            let is_json = all_values(file, column.shape.leaves.start, |value| {
+                let Physical::Bytes(text) = value else { return false };
+                let parsed = text.as_utf8().ok().and_then(|text| parse_plain_value(text).ok());
+                has_document |= matches!(parsed, Some(AttributeValue::M(_) | AttributeValue::L(_)));
+                parsed.is_some()
+            })?;
+            doubtful.extend((is_json && has_document).then(|| format!("{}=JSON", column.name)));
+        }
+        ensure!(
+            doubtful.is_empty(),
+            "another program has saved this export, and dropped which columns have maps and lists. Add --types {}, or S in place of JSON for strings",
+            doubtful.join(",")
+        );
+        let renamed =
+            Vec::from_iter(others().map(|it| &*it.name).filter(|name| name.contains('_')))
+                .join(", ");
+        if !renamed.is_empty() {
+            self.notices.push(format!("another program has dropped the names of the attributes, so these columns keep their own: {renamed}"));
+        }
+        Ok(())
+    }
+
+    /// INT96 names no unit. Spark and Hive write microseconds, so only a column that has nanoseconds gets nine places.
+    fn measure_int96(&mut self, file: &dyn FileReader, spelling: Spelling) -> Result<()> {
+        for (leaf, meaning) in self.meanings.iter_mut().enumerate() {
+            let Meaning::Time(Time { clock: Clock::Int96, digits, .. }) = meaning else { continue };
+            let is_whole =
+                |value| matches!(value, Physical::Int96(it) if nanos_of(&it) % 1_000 == 0);
+            if spelling == Spelling::Short {
+                let column = file.metadata().file_metadata().schema_descr().column(leaf);
+                self.notices.push(format!(
+                    "the INT96 timestamps of the column {} are cut to milliseconds",
+                    column.path()
+                ));
+            } else if !all_values(file, leaf, is_whole)? {
+                *digits = 9;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether all values of a leaf pass a test. It stops reading at the first that does not.
+fn all_values(
+    file: &dyn FileReader,
+    leaf: usize,
+    mut test: impl FnMut(Physical) -> bool,
+) -> Result<bool> {
+    for at in 0..file.num_row_groups() {
+        let group = file.get_row_group(at).context(DAMAGED)?;
+        let mut column = Leaf::open(&*group, leaf).context(DAMAGED)?;
+        let rows = usize::try_from(group.metadata().num_rows()).context(DAMAGED)?;
+        for first in (0..rows).step_by(BATCH_ROWS) {
+            column.load(BATCH_ROWS.min(rows - first)).context(DAMAGED)?;
+            if !column.take_all().all(&mut test) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// Refuses a file that cannot be read as a whole.
+fn check(metadata: &ParquetMetaData) -> Result<()> {
+    let mut names = BTreeSet::new();
+    for field in metadata.file_metadata().schema().get_fields() {
+        ensure!(names.insert(field.name()), "two columns have the name {:?}", field.name());
+    }
+    ensure!(
+        !EVENT_COLUMNS.iter().all(|name| names.contains(name)),
+        "the file is part of a trigger's history, which has old and deleted items: write the view of duckdb.sql to a file, and import that"
+    );
+    for chunk in metadata.row_groups().iter().flat_map(|group| group.columns()) {
+        ensure!(
+            !matches!(chunk.compression(), Compression::LZO | Compression::BROTLI(_)),
+            "the column {} is compressed with Brotli or LZO: write the file with Snappy, gzip, LZ4 or Zstandard",
+            chunk.column_path()
+        );
+        // The crate asserts this.
+        let start = chunk.dictionary_page_offset().unwrap_or_else(|| chunk.data_page_offset());
+        ensure!(start >= 0 && chunk.compressed_size() >= 0, DAMAGED);
+    }
+    Ok(())
+}
