@@ -3,10 +3,12 @@
 //! # Promise
 //!
 //! **Invariant 6.** An item-cache hit is never older than the last write that was acknowledged through this cache.
-//! Query-cache entries may be older: they live to their TTL, and writes do not touch them
-//! (docs/internals/dynamodb.md, "DAX behaviour").
+//! With `--fresh-queries` the same holds for a Query of a table or a local index: see [`query_cache`]. Other pages may be
+//! older, as in DAX (docs/internals/dynamodb.md, "DAX behaviour").
 //!
-//! Five rules make this hold. They are pure code in [`fences`], and everything else here only carries them out:
+//! An entry ends only by a write of its key, expiry, eviction, the end of its table, or a change that the node may have missed.
+//!
+//! Five rules make invariant 6 hold for items. They are pure code in [`fences`], and everything else here only carries them out:
 //!
 //! 1. *A write is fenced before it is sent and until its outcome is known.* If a fill overlaps the fence at any time,
 //!    it is answered to its callers but never stored, because nobody can say whether it read the item before or after
@@ -25,11 +27,11 @@
 //!
 //! The cache does not promise to see writes that go past it (directly to the store, by TTL, by a global table) before
 //! the entry expires. If a write's outcome stays unknown, the store may execute it after its key was dropped and filled
-//! again; nobody was told that it succeeded.
+//! again. Nobody was told that it succeeded, and such entries live only briefly: see [`lifetimes`].
 //!
 //! # Concurrency
 //!
-//! A hit takes none of this module's locks. Fences and fills in flight are kept in the shards of [`item_cache`] and not
+//! A hit waits for none of this module's locks. Fences and fills in flight are kept in the shards of [`item_cache`] and not
 //! in [`store`], so that eviction cannot remove them. There are never more of them than requests in flight. Time is a
 //! parameter everywhere.
 
@@ -38,6 +40,8 @@ pub mod fences;
 pub mod generations;
 pub mod item_cache;
 pub mod key;
+pub mod lifetimes;
+pub mod page_scope;
 pub mod query_cache;
 pub mod store;
 
@@ -48,6 +52,9 @@ mod model_test;
 
 pub use self::entry::CachedItem;
 pub use self::generations::{Generations, TableHandle};
-pub use self::item_cache::{FillStart, FillTicket, ItemCache, Observer, WriteOutcome, WriteTicket};
+pub use self::item_cache::{
+    Age, FillStart, FillTicket, ItemCache, Observer, WriteOutcome, WriteTicket,
+};
 pub use self::key::{CacheKey, TableId};
+pub use self::page_scope::{PageScope, Partition};
 pub use self::query_cache::{PageFillStart, PageTicket, QueryCache, QueryPage};

@@ -20,7 +20,8 @@
 //!    key and says that it is not the primary. A node that can find out neither refuses writes before it sends them. So
 //!    does a node that finds the holder of the lease refusing connections.
 //!
-//! Each node keeps its own pages of Query and Scan, to their TTL.
+//! A replica fills its missing items from the primary ([`fills`]). Each node fetches its own pages of Query and Scan, and a
+//! replica that joins gets those of the primary. Every change of an item also ends the pages that depend on it.
 //!
 //! # Cost
 //!
@@ -31,7 +32,9 @@
 mod attribute_lists;
 pub mod election;
 mod election_loop;
+mod fills;
 mod forward;
+mod handover;
 #[cfg(feature = "kubernetes")]
 pub mod kubernetes;
 mod message;
@@ -40,6 +43,7 @@ mod peer_server;
 mod primary;
 mod replica;
 mod role;
+mod table_lease;
 mod transport;
 mod vouching;
 mod writes;
@@ -59,14 +63,17 @@ use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
 use self::election::{Candidate, Electorate, View};
-pub(crate) use self::forward::{Forward, ForwardError};
-pub(crate) use self::message::{CacheChange, Member, TableIdentity};
+pub(crate) use self::forward::{Forward, ForwardError, Purpose};
+pub(crate) use self::message::{
+    CacheChange, Covers, Fill, FillOfTable, Filled, Member, PageRules, Streams, TableIdentity,
+};
 use self::message::{Call, Identify};
 use self::peer::Peer;
 pub(crate) use self::peer_server::{PeerHandler, serve};
 pub(crate) use self::primary::ReplicaSessions;
 pub(crate) use self::role::Caches;
 use self::role::Role;
+pub(crate) use self::table_lease::TableLease;
 pub(crate) use self::transport::{HttpTransport, Transport};
 use self::transport::{PeerError, call};
 use self::writes::LastHeard;
@@ -148,7 +155,13 @@ impl Cluster {
             }
         });
         let cluster = Arc::clone(self);
-        self.tasks.spawn("replica", async move { cluster.keep_session().await });
+        self.tasks.spawn("replica", async move {
+            tokio::select! {
+                biased;
+                () = cluster.keep_session() => {}
+                () = cluster.follow_warming() => {}
+            }
+        });
     }
 
     /// Whether this node may serve a hit now. Callers ask before they look into the cache.

@@ -22,19 +22,31 @@ pub use self::cluster::ClusterArgs;
 pub use self::dev::DevArgs;
 pub use self::serve::ServeArgs;
 pub use self::sidecar::SidecarArgs;
+use crate::invalidate::InvalidateArgs;
 use crate::run::{Options, TlsOptions};
 
 /// A DAX-compatible cache in front of any DynamoDB endpoint.
 #[derive(Debug, Parser)]
 #[command(name = "dax-proxy", version)]
 pub struct Cli {
-    /// The mode to run in.
+    /// What to do.
     #[command(subcommand)]
-    pub command: Command,
+    pub action: Action,
     /// Wording of error messages for which DynamoDB has two: `classic` or `current`. Set the same value on
     /// the store and on all its caches.
     #[arg(long, env = "STATOR_WORDING", default_value_t = Wording::Current, global = true)]
     pub wording: Wording,
+}
+
+/// The subcommands of the program.
+#[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
+pub enum Action {
+    /// Runs the proxy.
+    #[command(flatten)]
+    Run(Command),
+    /// Drops a table or an item from all nodes of a running cache. Needs an administrator's key.
+    Invalidate(InvalidateArgs),
 }
 
 /// The modes in which the proxy runs.
@@ -71,9 +83,9 @@ pub enum ConfigError {
     /// `dev` takes any caller, and a sidecar is for its own pod.
     #[error("{0} {1}: dev and sidecar listen on loopback addresses only")]
     NotLoopback(&'static str, SocketAddr),
-    /// The proxy signs the requests that it sends.
-    #[error("a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
-    NoKey,
+    /// A failover must not lose TLS.
+    #[error("--upstream must have only http URLs, or only https URLs")]
+    MixedSchemes,
     /// A sidecar has neither an access key nor a role to sign with.
     #[error(
         "a key is needed in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role in AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE"
@@ -95,7 +107,7 @@ pub enum ConfigError {
     #[error("--peers has {0} twice")]
     SamePeer(String),
     /// A lease is named, but there are no peers to elect from.
-    #[error("--lease needs --peers")]
+    #[error("--lease and --lease-table need --peers")]
     UnusedLease,
     /// Clients would be sent to an unspecified address.
     #[error(
@@ -107,6 +119,9 @@ pub enum ConfigError {
         "--peers needs --peer-tls-dir, or --insecure-peers if nobody else can reach the peer ports"
     )]
     PeersInTheClear,
+    /// A table has two TTLs.
+    #[error("{0} has the table {1} twice")]
+    SameTable(&'static str, String),
     /// The account id is not 12 digits.
     #[error("--account-id {0}: not 12 digits")]
     AccountId(String),
@@ -151,7 +166,27 @@ fn tls_options(
     directory.map(|directory| TlsOptions { listen, directory, is_required })
 }
 
-fn checked_upstream(upstream: Uri) -> Result<Uri, ConfigError> {
+/// Checks the name of a table in a flag. A name that no table can have would silently match nothing.
+fn table_name(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+    match (3..=255).contains(&text.len()) && text.bytes().all(is_allowed) {
+        true => Ok(text.to_owned()),
+        false => Err("must be a table's name: 3 to 255 letters, digits, `_`, `-` and `.`"),
+    }
+}
+
+/// Returns the first of the store's endpoints, and the others.
+fn checked_upstreams(upstreams: Vec<Uri>) -> Result<(Uri, Vec<Uri>), ConfigError> {
+    let mut checked = upstreams.into_iter().map(checked_upstream);
+    let first = checked.next().unwrap_or_else(|| Err(ConfigError::Upstream(Uri::default())))?;
+    let others: Vec<Uri> = checked.collect::<Result<_, _>>()?;
+    match others.iter().all(|other| other.scheme() == first.scheme()) {
+        true => Ok((first, others)),
+        false => Err(ConfigError::MixedSchemes),
+    }
+}
+
+pub(crate) fn checked_upstream(upstream: Uri) -> Result<Uri, ConfigError> {
     let scheme = matches!(upstream.scheme_str(), Some("http" | "https"));
     if scheme && upstream.host().is_some() && matches!(upstream.path(), "" | "/") {
         Ok(upstream)

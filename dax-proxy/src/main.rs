@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use stator_dax_proxy::config::{Cli, Command};
+use stator_dax_proxy::config::{Action, Cli, Command};
 use stator_dax_proxy::run::Running;
 use stator_kit::allocator::Counted;
 use stator_kit::clock::SystemWallClock;
@@ -23,14 +23,21 @@ static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     stator_kit::descriptors::raise_limit();
-    let Cli { command, wording } = Cli::parse();
+    let Cli { action, wording } = Cli::parse();
     stator_model::wording::choose(wording);
+    tls::install_crypto_provider();
+    match action {
+        Action::Run(command) => run(command).await,
+        Action::Invalidate(args) => Ok(args.run(Arc::new(SystemWallClock)).await?),
+    }
+}
+
+async fn run(command: Command) -> anyhow::Result<()> {
     let dev = matches!(command, Command::Dev(_));
     let telemetry = command.telemetry().clone();
     let lame_duck = command.lame_duck();
     let options = command.options()?;
     let log_filter = telemetry::init(&telemetry)?;
-    tls::install_crypto_provider();
     let running =
         Running::start(options, Arc::new(SystemWallClock), Arc::new(OsRandom), log_filter)
             .await

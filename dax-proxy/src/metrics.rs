@@ -1,8 +1,10 @@
 //! The metrics of the proxy. Their help texts give the names that Amazon's DAX has for them.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -91,6 +93,25 @@ struct OperationLabel {
     operation: &'static str,
 }
 
+/// Tables with series of their own. All later ones share the label `*`, which is not a valid table name.
+const LABELLED_TABLES_MAX: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct TableLabels {
+    table: String,
+    /// `item` or `query`.
+    cache: &'static str,
+}
+
+/// The lookups of one table. Pages are those of Query and Scan.
+#[derive(Debug)]
+pub(crate) struct TableCounters {
+    pub(crate) item_hits: Counter,
+    pub(crate) item_misses: Counter,
+    pub(crate) page_hits: Counter,
+    pub(crate) page_misses: Counter,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pages {
     Query,
@@ -100,6 +121,9 @@ pub(crate) enum Pages {
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     requests: Family<OperationLabel, Counter>,
+    table_hits: Family<TableLabels, Counter>,
+    table_misses: Family<TableLabels, Counter>,
+    labelled_tables: Mutex<BTreeSet<String>>,
     pub(crate) errors: Counter,
     pub(crate) faults: Counter,
     pub(crate) throttled: Counter,
@@ -130,6 +154,16 @@ impl Metrics {
             counts by operation)",
             self.requests.clone(),
         );
+        registry.register(
+            "table_hits",
+            "Lookups that a cache answered, by table",
+            self.table_hits.clone(),
+        );
+        registry.register(
+            "table_misses",
+            "Lookups that a cache could not answer, by table",
+            self.table_misses.clone(),
+        );
         let counters = self.of_requests().into_iter().chain(self.of_items());
         let counters = counters.chain(self.of_changes()).chain(self.of_pages());
         for (name, help, counter) in counters {
@@ -143,7 +177,7 @@ impl Metrics {
             ("faults", "Answers with a 5xx status (DAX: FaultRequestCount)", &self.faults),
             (
                 "throttled",
-                "Requests refused because too many were in flight (DAX: \
+                "Requests refused because too many were waiting for the store (DAX: \
                 ThrottledRequestCount)",
                 &self.throttled,
             ),
@@ -181,7 +215,7 @@ impl Metrics {
             ),
             (
                 "coherence_streams_lost",
-                "Times that a table was invalidated because its stream was unreadable for over half a second",
+                "Failed reads of a stream while hits of its table were suspended",
                 &self.streams_lost,
             ),
             (
@@ -225,6 +259,27 @@ impl Metrics {
                 &self.scan_misses,
             ),
         ]
+    }
+
+    /// Returns the counters of a table, so that a hit need not look them up.
+    pub(crate) fn of_table(&self, name: &str) -> TableCounters {
+        let mut labelled = self.labelled_tables.lock();
+        // Labels are not escaped, and another endpoint may allow more characters than DynamoDB.
+        let is_plain =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+        if is_plain && labelled.len() < LABELLED_TABLES_MAX {
+            labelled.insert(name.to_owned());
+        }
+        let table = if labelled.contains(name) { name } else { "*" };
+        let counter = |family: &Family<TableLabels, Counter>, cache| {
+            family.get_or_create(&TableLabels { table: table.to_owned(), cache }).clone()
+        };
+        TableCounters {
+            item_hits: counter(&self.table_hits, "item"),
+            item_misses: counter(&self.table_misses, "item"),
+            page_hits: counter(&self.table_hits, "query"),
+            page_misses: counter(&self.table_misses, "query"),
+        }
     }
 
     pub(crate) fn count_request(&self, operation: Operation) {

@@ -4,13 +4,21 @@
 mod admission;
 mod batch_get_item;
 mod batch_write_item;
+mod failed_conditions;
 mod get_item;
 pub(crate) mod handling;
+mod invalidate;
 pub(crate) mod item_lookup;
+mod keyed_writes;
+mod lease_table;
+mod limits;
+mod page_plan;
 mod primary_writes;
 mod projection;
 mod query;
+mod shared_fills;
 mod statements;
+mod table_settings;
 mod tables_written;
 mod transactions;
 mod unknown_writes;
@@ -30,17 +38,19 @@ use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_kit::trace;
 use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::handling::Handling;
-use self::tables_written::TablesWritten;
+pub(crate) use self::limits::Limits;
+pub(crate) use self::table_settings::TableSettings;
+pub use self::table_settings::TableTtls;
 use crate::access::{Auditor, Policies, Sender};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, ItemCache, QueryCache, TableId};
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use crate::sidecar::FeedReader;
+use crate::stalls::Stalls;
 use crate::stream_invalidation::StreamInvalidation;
 use crate::upstream::{AnswerMemory, StoreAnswer, Table, TableError, Tables, Upstream};
 use crate::wire::{Members, MembersError};
@@ -50,7 +60,7 @@ pub(crate) struct Proxy {
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) tables: Arc<Tables>,
     pub(crate) items: Arc<ItemCache<Failure>>,
-    /// `None` with a query TTL of 0.
+    /// `None` if no table has a query TTL.
     pub(crate) queries: Option<Arc<QueryCache<Failure>>>,
     pub(crate) metrics: Arc<Metrics>,
     /// Only with `--coherent`.
@@ -65,10 +75,11 @@ pub(crate) struct Proxy {
     pub(crate) auditor: Auditor,
     /// Runs writes in tasks of their own, so that their outcome is seen even if the client has left.
     pub(crate) tasks: TaskOwner,
-    /// One for each write in flight.
-    pub(crate) writes: Arc<Semaphore>,
-    /// One for each transaction whose items are being read again.
-    pub(crate) refreshes: Arc<Semaphore>,
+    pub(crate) settings: TableSettings,
+    pub(crate) limits: Limits,
+    pub(crate) stalls: Arc<Stalls>,
+    /// Only with `--lease-table`.
+    pub(crate) lease_table: Option<String>,
 }
 
 /// A request whose caller is verified.
@@ -79,6 +90,8 @@ pub(crate) struct Call {
     pub(crate) body: Bytes,
     /// A write that outlives its client keeps a clone of this reservation.
     pub(crate) memory: Reservation,
+    /// When this node began to read the request.
+    pub(crate) received: Instant,
 }
 
 /// Where the store's answer to `operation` is kept.
@@ -92,11 +105,18 @@ pub(crate) fn answer_memory(operation: Operation, memory: &Reservation) -> Answe
 impl Proxy {
     /// Answers a request. In a cluster, the primary executes writes.
     pub(crate) async fn call(self: &Arc<Self>, call: Call) -> Answer {
+        let handling = Handling::of(call.operation);
+        if !handling.writes() || (handling == Handling::Statements && statements::only_read(&call))
+        {
+            return self.call_here(call).await;
+        }
+        let _place = match self.protect_lease_table(&call).and_then(|()| self.place()) {
+            Ok(place) => place,
+            Err(refusal) => return refusal.into(),
+        };
         match &self.cluster {
-            Some(cluster) if Handling::of(call.operation).writes() => {
-                self.write_in_cluster(cluster, call).await
-            }
-            _ => self.call_here(call).await,
+            Some(cluster) => self.write_in_cluster(cluster, call).await,
+            None => self.call_here(call).await,
         }
     }
 
@@ -144,6 +164,10 @@ impl Proxy {
     }
 
     async fn pass_within(&self, call: &Call, memory: AnswerMemory<'_>) -> Answer {
+        let _place = match self.place() {
+            Ok(place) => place,
+            Err(refusal) => return refusal.into(),
+        };
         match self
             .upstream
             .call_within(&call.sender, call.operation, call.body.clone(), memory)
@@ -161,7 +185,12 @@ impl Proxy {
         parts: &Parts,
         body: Bytes,
         memory: &Reservation,
+        received: Instant,
     ) -> Answer {
+        let _place = match self.place_for_unread(operation, received) {
+            Ok(place) => place,
+            Err(refusal) => return refusal.into(),
+        };
         self.metrics.passed_signed.inc();
         match self.upstream.pass_as_signed(parts, body, answer_memory(operation, memory)).await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
@@ -173,13 +202,6 @@ impl Proxy {
         let members = Members::parse(&call.body).map_err(malformed)?;
         record_table(&members);
         Ok(self.pass(call).await)
-    }
-
-    async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        record_table(&members);
-        let written = TablesWritten::of_operation(&members);
-        self.pass_and_drop(call, written, true).await
     }
 
     /// The table that a request names; `None` if the store must tell the caller what is wrong.
@@ -202,15 +224,8 @@ impl Proxy {
         now: Instant,
     ) -> Result<Arc<Table>, TableError> {
         let table = self.tables.get(name, now).await?;
-        self.watch_stream(&table);
+        self.use_table(&table);
         Ok(table)
-    }
-
-    /// With `--coherent`, invalidates the caches by the table's stream from now on.
-    fn watch_stream(&self, table: &Table) {
-        if let Some(stream_invalidation) = &self.stream_invalidation {
-            stream_invalidation.watch(table);
-        }
     }
 
     /// If the store says that a table is missing, the proxy forgets it.

@@ -47,8 +47,9 @@ use crate::cluster::election::LeaseError;
 use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
 use crate::node::PeerRequests;
+pub use crate::operations::TableTtls;
 pub use crate::sidecar::Role;
-use crate::upstream::{Upstream, UpstreamStartError, region_of};
+use crate::upstream::{KeyRenewal, Upstream, UpstreamStartError, region_of};
 
 /// How often the proxy looks for changes of the credentials file and of certificates. Kubernetes takes up to a minute to
 /// bring a changed Secret to the volume, so looking more often would find nothing earlier.
@@ -140,6 +141,7 @@ impl Running {
     ) -> Result<Self, StartError> {
         let memory = memory::divide(&mut options.cache, cgroup_limit_bytes());
         let mut base = Base::new(clock, random, memory);
+        let renewal = first_key(&mut options, &base).await?;
         let identity = open_identity(&options, &base)?;
         let credentials = Credentials::load(&options)?;
         let region = find_region(&options, &base).await?;
@@ -148,6 +150,7 @@ impl Running {
 
         let stores = Stores::new(&options, &region, &mut base)?;
         let store = Arc::clone(&stores.store);
+        keep_renewed(renewal, &store, &region, &base);
         let mut ports = Ports::bind(&options).await?;
         let addresses = ports.addresses;
         let (auditor, audit) = start_audit(&options, &region, &mut base)?;
@@ -188,7 +191,6 @@ impl Running {
             proxy,
             front: Front::new(Arc::clone(&base.random)),
             region,
-            permits: Semaphore::new(options.cache.requests_max),
             memory: base.memory.clone(),
         };
         let client_ports = ClientPorts::new(clients, native, &caches, &mut base);
@@ -301,6 +303,31 @@ fn start_audit(
     Ok((auditor, writer))
 }
 
+/// Replaces the credential chain in `options` by its first key, and returns what renews that key.
+async fn first_key(
+    options: &mut Options,
+    base: &Base,
+) -> Result<Option<KeyRenewal>, UpstreamStartError> {
+    let UpstreamKey::Chain { profile } = &options.upstream_key else {
+        return Ok(None);
+    };
+    let (clock, authorities) = (Arc::clone(&base.clock), &options.upstream_ca_file);
+    let (renewal, key) =
+        KeyRenewal::start(profile.as_deref(), &options.upstream, authorities, clock, &base.tasks)
+            .await?;
+    options.upstream_key = key.into();
+    Ok(Some(renewal))
+}
+
+fn keep_renewed(renewal: Option<KeyRenewal>, store: &Upstream, region: &str, base: &Base) {
+    if let Some(renewal) = renewal {
+        base.spawn_until_stopped(
+            "key renewal",
+            renewal.run(Arc::clone(&store.key), region.to_owned()),
+        );
+    }
+}
+
 fn open_identity(options: &Options, base: &Base) -> Result<Option<Identity>, IdentityError> {
     let directory = options.data_dir.as_deref();
     directory.map(|directory| Identity::open(directory, base.random.as_ref())).transpose()
@@ -315,8 +342,9 @@ async fn find_region(options: &Options, base: &Base) -> Result<String, UpstreamS
 
 fn log_start(options: &Options, region: &str, identity: Option<&Identity>) {
     let key = match &options.upstream_key {
-        UpstreamKey::Static(key) => &key.id,
-        UpstreamKey::Role(role) => &role.arn,
+        UpstreamKey::Static(key) => Some(&key.id),
+        UpstreamKey::Chain { profile } => profile.as_ref(),
+        UpstreamKey::Role(role) => Some(&role.arn),
     };
     info!(
         node_id = identity.map(|identity| identity.node_id().to_string()),

@@ -10,55 +10,50 @@
 //!
 //! - A record drops its item, unless the cache holds exactly what the record says, as it does after its own writes. For
 //!   the fences a record is a write of unknown outcome, so that fills in flight are not stored either.
-//! - A record drops all pages of its table, and drops them again a second later: a page may have been read from a
-//!   replica or an index that did not know of the change yet.
-//! - When the proxy begins to read a stream, it drops everything that it has cached of the table before.
-//! - If a stream cannot be read for [`SILENCE_MAX`], every further attempt drops the whole table, so that hits are as
-//!   fresh as if they had just been read.
+//! - A record ends the pages of its partition key, and those of Scan and of indexes. It ends them again a second later: a
+//!   page may have been read from a replica or an index that did not know of the change yet.
+//! - When the proxy begins to read a stream, it drops everything that it has cached of the table before. A replica keeps its
+//!   entries if the primary has read the stream up to that point.
+//! - If a stream cannot be read for half a second, hits of the table are suspended until the reader has caught up.
 //!
 //! The records of a shard are read before those of its children, though the order does not matter for dropping.
 
+mod reader;
 #[cfg(test)]
 mod silence_test;
 mod streams_api;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use http::Uri;
 use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
-use stator_model::value::items_data_equal;
-use stator_model::{KeySchema, Operation};
+use stator_model::Operation;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, info, warn};
+use tracing::debug;
 
-use self::streams_api::{ItemChange, Position, Positions, Records, Shards};
+use self::reader::StreamReader;
 use crate::answer::Failure;
-use crate::cache::{CachedItem, ItemCache, TableHandle, TableId};
+use crate::cache::{ItemCache, TableId};
+use crate::cluster::{Cluster, Streams};
 use crate::metrics::Metrics;
-use crate::operations::item_key;
 use crate::upstream::{Table, Tables, Upstream};
-use crate::wire::parse_item_bytes;
 
 /// Pause between two reads of a shard. DynamoDB allows five reads a second.
 const READ_EVERY: Duration = Duration::from_millis(250);
-/// Pause between two searches for new shards. The children of a shard that has ended are searched for at once.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// A stream that cannot be read for this long counts as lost.
+/// A stream that cannot be read for this long suspends the hits of its table.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
-/// Time for a replica or an index of the store to learn of a change.
-const SETTLES_AFTER: Duration = Duration::from_secs(1);
 /// How long the stream of a table is read that nobody uses.
 const UNUSED_AFTER: Duration = Duration::from_secs(600);
-/// Shards of one table that are read at the same time.
-const SHARDS_AT_ONCE: usize = 16;
-/// Pages of one shard that are read in a row, so that a shard far behind does not hold up the others.
-const PAGES_IN_A_ROW: usize = 10;
+/// How long the primary may take to read a stream to its end for a replica.
+const COVER_PATIENCE: Duration = Duration::from_secs(2);
+/// How often a replica asks which streams the primary reads, apart from the start of a session.
+const LIST_EVERY: Duration = Duration::from_secs(10);
 
 /// Amazon has an endpoint of its own for streams. Any other store has them at the same endpoint.
 pub(crate) fn streams_endpoint(store: &Uri) -> Uri {
@@ -82,12 +77,17 @@ pub(crate) struct StreamInvalidation {
     metrics: Arc<Metrics>,
     tasks: TaskOwner,
     watched: Mutex<BTreeMap<TableId, WatchedTable>>,
+    /// Only with peers.
+    cluster: OnceLock<Weak<Cluster>>,
 }
 
 struct WatchedTable {
+    name: String,
     arn: String,
     /// When the table was last used, as far as its refreshes show.
     used: Instant,
+    /// The reader has applied every record from before this moment.
+    read_until: watch::Receiver<Option<Instant>>,
 }
 
 impl StreamInvalidation {
@@ -98,7 +98,61 @@ impl StreamInvalidation {
         metrics: Arc<Metrics>,
         tasks: TaskOwner,
     ) -> Arc<Self> {
-        Arc::new(Self { streams, tables, items, metrics, tasks, watched: Mutex::default() })
+        Arc::new(Self {
+            streams,
+            tables,
+            items,
+            metrics,
+            tasks,
+            watched: Mutex::default(),
+            cluster: OnceLock::new(),
+        })
+    }
+
+    /// While this node is a replica, it reads the streams that the primary reads. So it keeps the entries that the primary has
+    /// sent, even if it takes over before a client has used their tables. This never returns.
+    pub(crate) async fn follow_primary(self: Arc<Self>, cluster: Arc<Cluster>) {
+        self.cluster.get_or_init(|| Arc::downgrade(&cluster));
+        let mut listed: Option<(u64, Instant)> = None;
+        loop {
+            sleep(READ_EVERY).await;
+            let Some(session) = cluster.session() else { continue };
+            if listed.is_some_and(|(before, at)| before == session && at.elapsed() < LIST_EVERY) {
+                continue;
+            }
+            listed = Some((session, Instant::now()));
+            for name in cluster.ask_primary(&Streams, SILENCE_MAX).await.unwrap_or_default() {
+                if let Ok(table) = self.tables.get(&name, Instant::now()).await {
+                    self.watch(&table);
+                }
+            }
+        }
+    }
+
+    /// Returns the names of the tables whose streams are read.
+    pub(crate) fn table_names(&self) -> Vec<String> {
+        self.watched.lock().values().map(|table| table.name.clone()).collect()
+    }
+
+    /// Waits until every record that the stream has now is applied. Returns `false` if it is not read, or not in time.
+    pub(crate) async fn read_to_end(&self, arn: &str) -> bool {
+        let asked = Some(Instant::now());
+        let watched = self
+            .watched
+            .lock()
+            .values()
+            .find(|table| table.arn == arn)
+            .map(|table| table.read_until.clone());
+        let Some(mut read_until) = watched else { return false };
+        matches!(
+            timeout(COVER_PATIENCE, read_until.wait_for(|until| *until >= asked)).await,
+            Ok(Ok(_))
+        )
+    }
+
+    /// Returns the cluster, if this node is a replica in it.
+    fn as_replica(&self) -> Option<Arc<Cluster>> {
+        self.cluster.get()?.upgrade().filter(|cluster| cluster.session().is_some())
     }
 
     /// Reads the table's stream from now on. Requests call this for every table that they use. After the first call it
@@ -118,19 +172,16 @@ impl StreamInvalidation {
             return;
         };
         let used = Instant::now();
-        let now = WatchedTable { arn: arn.clone(), used };
-        if watched.insert(id, now).is_some_and(|before| before.arn == *arn) {
+        if let Some(known) = watched.get_mut(&id).filter(|known| known.arn == *arn) {
+            known.used = used;
             return;
         }
-        let reader = StreamReader {
-            invalidation: Arc::clone(self),
-            arn: arn.clone(),
-            handle: table.handle.clone(),
-            key_schema: table.key_schema.clone(),
-            positions: Positions::default(),
-            heard: used,
-            settle: None,
-        };
+        let (progress, read_until) = watch::channel(None);
+        watched.insert(
+            id,
+            WatchedTable { name: table.name.clone(), arn: arn.clone(), used, read_until },
+        );
+        let reader = StreamReader::new(Arc::clone(self), table, arn.clone(), progress);
         let token = self.tasks.token();
         self.tasks.spawn("stream reader", async move {
             tokio::select! {
@@ -175,239 +226,6 @@ enum StreamError {
     Gone,
 }
 
-/// Reads one stream.
-struct StreamReader {
-    invalidation: Arc<StreamInvalidation>,
-    arn: String,
-    handle: TableHandle,
-    key_schema: KeySchema,
-    positions: Positions,
-    /// When all shards were last read.
-    heard: Instant,
-    /// When to drop the pages once more.
-    settle: Option<Instant>,
-}
-
-impl StreamReader {
-    async fn run(mut self) {
-        loop {
-            match self.open().await {
-                Ok(()) => {
-                    info!(stream = self.arn, "reading the stream of a table");
-                    match self.read_until_error().await {
-                        StreamError::Gone => break,
-                        error => {
-                            warn!(stream = self.arn, trouble = ?error, "reopening the stream at its latest position")
-                        }
-                    }
-                }
-                Err(StreamError::Gone) => break,
-                Err(error) => {
-                    debug!(stream = self.arn, trouble = ?error, "the stream cannot be read yet");
-                    self.silence();
-                }
-            }
-            if !self.is_wanted() {
-                break;
-            }
-            sleep(READ_EVERY).await;
-        }
-        // If the store describes a stream but cannot find it, the proxy must not ask for it more often than for others.
-        sleep(READ_EVERY).await;
-        self.end();
-        info!(stream = self.arn, "stopped reading the stream");
-    }
-
-    /// From here on nobody reports changes. The entries were right until now.
-    fn end(&self) {
-        let id = self.handle.id();
-        let mut watched = self.invalidation.watched.lock();
-        let was_wanted = watched.get(&id).is_some_and(|entry| entry.arn == self.arn);
-        if was_wanted {
-            watched.remove(&id);
-        }
-        drop(watched);
-        if was_wanted {
-            // The next request to the table asks which stream it has, and has that one read.
-            self.invalidation.tables.forget_id(id);
-        } else {
-            self.drop_all();
-        }
-    }
-
-    fn is_wanted(&self) -> bool {
-        self.invalidation.is_wanted(self.handle.id(), &self.arn)
-    }
-
-    fn drop_all(&self) {
-        self.invalidation.tables.drop_entries(&self.handle);
-    }
-
-    /// Finds the ends of all open shards, and drops what was cached before.
-    async fn open(&mut self) -> Result<(), StreamError> {
-        self.positions = Positions::default();
-        let shards = self.shards().await?;
-        for shard in self.positions.begin(&shards) {
-            self.place(&shard).await?;
-        }
-        self.heard = Instant::now();
-        self.drop_all();
-        Ok(())
-    }
-
-    /// Reads all shards until an error ends it.
-    async fn read_until_error(&mut self) -> StreamError {
-        let mut looked = Instant::now();
-        loop {
-            sleep(READ_EVERY).await;
-            if !self.is_wanted() {
-                return StreamError::Gone;
-            }
-            let read = self.read_all().await;
-            let ended = self.positions.has_ended();
-            let looks = ended || looked.elapsed() >= LOOK_EVERY;
-            let result = match read {
-                Ok(()) if looks => {
-                    looked = Instant::now();
-                    self.look().await
-                }
-                result => result,
-            };
-            match result {
-                // No shard follows: the table was deleted, or its stream disabled.
-                Ok(()) if ended && self.positions.places().is_empty() => return StreamError::Gone,
-                Ok(()) => self.heard = Instant::now(),
-                Err(StreamError::Temporary) => self.silence(),
-                Err(error) => return error,
-            }
-            if self.settle.is_some_and(|at| Instant::now() >= at) {
-                self.settle = None;
-                self.invalidation.tables.drop_pages(&self.handle);
-            }
-        }
-    }
-
-    /// An attempt has failed: see [`SILENCE_MAX`].
-    fn silence(&self) {
-        if self.heard.elapsed() >= SILENCE_MAX {
-            self.invalidation.metrics.streams_lost.inc();
-            self.drop_all();
-        }
-    }
-
-    /// Searches for new shards, to read them from their beginning.
-    async fn look(&mut self) -> Result<(), StreamError> {
-        let shards = self.shards().await?;
-        for shard in self.positions.renew(&shards) {
-            self.place(&shard).await?;
-        }
-        Ok(())
-    }
-
-    async fn shards(&self) -> Result<Shards, StreamError> {
-        let mut shards = Shards::default();
-        loop {
-            let body = streams_api::describe_stream(&self.arn, shards.next.as_deref());
-            let answer = self.invalidation.call(Operation::DescribeStream, body).await?;
-            shards.add(&answer).ok_or(StreamError::Temporary)?;
-            if shards.next.is_none() {
-                return Ok(shards);
-            }
-        }
-    }
-
-    async fn place(&mut self, position: &Position) -> Result<(), StreamError> {
-        let body = streams_api::get_shard_iterator(&self.arn, position);
-        let answer = self.invalidation.call(Operation::GetShardIterator, body).await?;
-        let iterator = streams_api::shard_iterator(&answer).ok_or(StreamError::Temporary)?;
-        self.positions.place(&position.shard, iterator);
-        Ok(())
-    }
-
-    /// Reads every shard to its end.
-    async fn read_all(&mut self) -> Result<(), StreamError> {
-        let places = self.positions.places();
-        let this = &*self;
-        let read = places
-            .into_iter()
-            .map(|(shard, iterator)| async move { (shard, this.read(iterator).await) });
-        let read: Vec<_> =
-            futures::stream::iter(read).buffer_unordered(SHARDS_AT_ONCE).collect().await;
-        let mut result = Ok(());
-        for (shard, outcome) in read {
-            match outcome {
-                Ok(place) => {
-                    if place.changed {
-                        self.settle = Some(Instant::now() + SETTLES_AFTER);
-                    }
-                    self.positions.moved(&shard, place.next);
-                }
-                Err(error) => result = Err(error),
-            }
-        }
-        result
-    }
-
-    /// Reads one shard on, and drops the items of its records.
-    async fn read(&self, mut iterator: String) -> Result<ShardProgress, StreamError> {
-        let mut changed = false;
-        for _ in 0..PAGES_IN_A_ROW {
-            let body = streams_api::get_records(&iterator);
-            let answer = self.invalidation.call(Operation::GetRecords, body).await?;
-            let Records { changes, next } = Records::parse(&answer).ok_or(StreamError::Lost)?;
-            let is_empty = changes.is_empty();
-            changed |= !is_empty;
-            self.apply(&changes);
-            match next {
-                Some(next) if !is_empty => iterator = next,
-                next => return Ok(ShardProgress { next, changed }),
-            }
-        }
-        Ok(ShardProgress { next: Some(iterator), changed })
-    }
-
-    fn apply(&self, changes: &[ItemChange]) {
-        if changes.is_empty() {
-            return;
-        }
-        let metrics = &self.invalidation.metrics;
-        let now = Instant::now();
-        for change in changes {
-            metrics.changes_seen.inc();
-            let Ok(key) = self.key_schema.key_from_map(&change.keys) else {
-                // The key is not one of the table as it was described, so nobody knows what has changed.
-                self.drop_all();
-                continue;
-            };
-            let key = item_key(self.handle.id(), &key);
-            let held = self.invalidation.items.lookup(&self.handle, key.as_bytes(), now);
-            if held.is_some_and(|held| says_the_same(&held, change)) {
-                continue;
-            }
-            metrics.changes_dropped.inc();
-            self.invalidation.items.changed_elsewhere(&self.handle, key, now);
-        }
-        self.invalidation.tables.drop_pages(&self.handle);
-    }
-}
-
-struct ShardProgress {
-    /// `None`: the shard has ended.
-    next: Option<String>,
-    changed: bool,
-}
-
-/// Whether the cache holds the item as it is after the change.
-fn says_the_same(held: &CachedItem, change: &ItemChange) -> bool {
-    match (held.item_json(), &change.image) {
-        (None, None) => change.removed,
-        (Some(held), Some(image)) => {
-            parse_item_bytes(held).is_ok_and(|held| items_data_equal(&held, image))
-        }
-        (None, Some(_)) | (Some(_), None) => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -428,24 +246,5 @@ mod tests {
             let found = streams_endpoint(&store.parse().unwrap());
             assert_eq!(found.to_string().trim_end_matches('/'), streams);
         }
-    }
-
-    #[test]
-    fn an_entry_that_says_the_same_stays() {
-        let change = |image: Option<&str>, removed| ItemChange {
-            keys: parse_item_bytes(br#"{"pk":{"S":"a"}}"#).unwrap(),
-            image: image.map(|image| parse_item_bytes(image.as_bytes()).unwrap()),
-            removed,
-        };
-        let held =
-            CachedItem::from_item_json(br#"{"pk":{"S":"a"},"n":{"N":"1.0"},"s":{"SS":["x","y"]}}"#);
-        let same = r#"{"s":{"SS":["y","x"]},"n":{"N":"1"},"pk":{"S":"a"}}"#;
-        assert!(says_the_same(&held, &change(Some(same), false)));
-        assert!(!says_the_same(&held, &change(Some(r#"{"pk":{"S":"a"}}"#), false)));
-        assert!(!says_the_same(&held, &change(None, true)));
-        assert!(says_the_same(&CachedItem::Absent, &change(None, true)));
-        // A stream that has only keys does not say what the item is now.
-        assert!(!says_the_same(&held, &change(None, false)));
-        assert!(!says_the_same(&CachedItem::Absent, &change(None, false)));
     }
 }

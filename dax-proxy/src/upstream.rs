@@ -7,19 +7,25 @@
 
 mod answer;
 mod client;
+mod endpoints;
 mod exchange;
 mod key;
 mod metrics;
 mod region;
+mod renewal;
 mod tables;
 
 pub(crate) use self::answer::StoreAnswer;
 pub(crate) use self::client::{
     AnswerMemory, FeedError, Upstream, UpstreamError, UpstreamOptions, UpstreamStartError,
 };
+pub(crate) use self::endpoints::Endpoints;
 #[cfg(test)]
 pub(crate) use self::exchange::Exchange;
 pub(crate) use self::exchange::RawConnection;
 pub(crate) use self::key::{OwnKey, SigningKey};
 pub(crate) use self::region::region_of;
-pub(crate) use self::tables::{Described, Table, TableError, TablePeers, Tables};
+pub(crate) use self::renewal::KeyRenewal;
+pub(crate) use self::tables::{
+    Described, Table, TableError, TablePeers, TableUse, Tables, plain_name,
+};

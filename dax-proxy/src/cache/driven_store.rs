@@ -13,19 +13,22 @@ use super::store::{Store, Usage};
 pub(crate) struct DrivenStore(Mutex<BTreeMap<CacheKey, StoredItem>>);
 
 impl DrivenStore {
-    /// Evicts the entry at this index, modulo their number.
-    pub(crate) fn evict(&self, place: usize) {
+    /// Evicts the entry at this index, modulo their number, and returns its key.
+    pub(crate) fn evict(&self, place: usize) -> Option<CacheKey> {
         let mut held = self.0.lock();
-        let key = held.keys().nth(place % held.len().max(1)).cloned();
-        if let Some(key) = key {
-            held.remove(&key);
-        }
+        let key = held.keys().nth(place % held.len().max(1)).cloned()?;
+        held.remove(&key);
+        Some(key)
     }
 }
 
 impl Store<StoredItem> for Arc<DrivenStore> {
     fn get(&self, key: &[u8]) -> Option<StoredItem> {
         self.0.lock().get(key).cloned()
+    }
+
+    fn peek(&self, key: &[u8]) -> Option<StoredItem> {
+        self.get(key)
     }
 
     fn insert(&self, key: CacheKey, value: StoredItem) {

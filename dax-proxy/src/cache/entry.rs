@@ -52,7 +52,9 @@ impl CachedItem {
     pub(super) fn with_native(&self, answer: Bytes) -> Option<Self> {
         match self {
             Self::Present { body, crc32, .. } => {
-                Some(Self::Present { body: body.clone(), crc32: *crc32, native: Some(answer) })
+                // The encoder's buffer may be much larger than the answer, and the cache counts only lengths.
+                let native = Some(Bytes::copy_from_slice(&answer));
+                Some(Self::Present { body: body.clone(), crc32: *crc32, native })
             }
             Self::Absent => None,
         }

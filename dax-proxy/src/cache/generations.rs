@@ -1,34 +1,56 @@
 //! Drops all entries of a table at once, in constant time.
 //!
 //! Every entry carries the generation that its table had when the request behind it began. Raising the generation makes
-//! all entries misses, and those of requests in flight are stored with a generation that is over. LRU removes their
-//! bytes.
+//! all entries misses, and those of requests in flight are stored with a generation that is over. Eviction removes
+//! their bytes.
 //!
-//! Pages have a second number, which is raised alone when items of the table have changed and were dropped one by one.
+//! Pages also carry a count of the writes that concern them: see [`PageScope`].
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use super::key::TableId;
+use super::key::{CacheKey, TableId};
+use super::lifetimes::Lifetimes;
+use super::page_scope::{PageScope, Partition, PartitionWrites};
 
 /// Tables remembered. With more of them, tables without a handle are forgotten. No generation is given twice, so this
 /// costs only hits.
 const REMEMBERED_MAX: usize = 16_384;
 
-/// Reads the current generations of one table without a lock.
+/// What the caches know of one table. A hit reads it without a lock.
 #[derive(Clone, Debug)]
 pub struct TableHandle {
     id: TableId,
-    numbers: Arc<Numbers>,
+    state: Arc<TableState>,
 }
 
-#[derive(Debug)]
-struct Numbers {
-    all: AtomicU64,
-    pages: AtomicU64,
+#[derive(Debug, Default)]
+struct TableState {
+    generation: AtomicU64,
+    /// How often the table's indexes may have changed.
+    descriptions: AtomicU64,
+    /// How often any item of the table may have changed.
+    writes: AtomicU64,
+    partitions: Arc<PartitionWrites>,
+    /// The generation and the count of writes that a fill has last seen, and when a fill first saw them.
+    seen: Mutex<Option<((u64, u64), Instant)>>,
+    /// The indexes that refuse consistent reads. A table gets its local indexes when it is created, so these stay global.
+    global_indexes: Mutex<BTreeSet<String>>,
+    is_suspended: AtomicBool,
+    lifetimes: Lifetimes,
+}
+
+/// The state of a table that a page depends on. The page is valid while it is unchanged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PageStamp {
+    generation: u64,
+    descriptions: u64,
+    writes: u64,
 }
 
 impl TableHandle {
@@ -39,12 +61,65 @@ impl TableHandle {
 
     /// The current generation.
     pub fn generation(&self) -> u64 {
-        self.numbers.all.load(Ordering::Acquire)
+        self.state.generation.load(Ordering::Acquire)
     }
 
-    /// The current generation for pages. It changes whenever [`Self::generation`] does.
-    pub fn page_generation(&self) -> (u64, u64) {
-        (self.generation(), self.numbers.pages.load(Ordering::Acquire))
+    /// Returns the settings that limit the life of the table's items.
+    pub fn lifetimes(&self) -> &Lifetimes {
+        &self.state.lifetimes
+    }
+
+    /// Stops or resumes hits of this table. Its entries stay.
+    pub fn set_suspended(&self, is_suspended: bool) {
+        self.state.is_suspended.store(is_suspended, Ordering::Release);
+    }
+
+    /// Whether hits of this table are suspended.
+    pub fn is_suspended(&self) -> bool {
+        self.state.is_suspended.load(Ordering::Acquire)
+    }
+
+    /// Ends the pages that a write of `key` may have changed, including those of requests in flight.
+    pub fn end_pages_of(&self, key: &CacheKey) {
+        if key.is_description() {
+            self.state.descriptions.fetch_add(1, Ordering::AcqRel);
+        }
+        self.state.writes.fetch_add(1, Ordering::AcqRel);
+        self.state.partitions.add(|| Partition::of(key.as_bytes()));
+    }
+
+    /// Whether the index is known to be a global one.
+    pub fn is_global(&self, index: &str) -> bool {
+        self.state.global_indexes.lock().contains(index)
+    }
+
+    /// Remembers that the store serves this index only eventually consistently.
+    pub fn note_global(&self, index: &str) {
+        self.state.global_indexes.lock().insert(index.to_owned());
+    }
+
+    pub(super) fn writes(&self) -> u64 {
+        self.state.writes.load(Ordering::Acquire)
+    }
+
+    pub(super) fn page_stamp(&self, scope: PageScope) -> PageStamp {
+        let writes = match scope {
+            PageScope::Ttl | PageScope::LaggingIndex(None) => 0,
+            PageScope::Table | PageScope::Unreported => self.writes(),
+            PageScope::Partition(partition) | PageScope::LaggingIndex(Some(partition)) => {
+                self.state.partitions.count(partition).into()
+            }
+        };
+        let descriptions = self.state.descriptions.load(Ordering::Acquire);
+        PageStamp { generation: self.generation(), descriptions, writes }
+    }
+
+    /// Returns the count of writes, if fills have seen it unchanged for `period`. Writes thus need not read a clock.
+    pub(super) fn unwritten_for(&self, period: Duration, now: Instant) -> Option<u64> {
+        let (current, mut seen) = ((self.generation(), self.writes()), self.state.seen.lock());
+        seen.take_if(|(before, _)| *before != current);
+        let (_, since) = seen.get_or_insert((current, now));
+        (now >= *since + period).then_some(current.1)
     }
 }
 
@@ -52,47 +127,46 @@ impl TableHandle {
 #[derive(Debug, Default)]
 pub struct Generations {
     next: AtomicU64,
-    tables: Mutex<BTreeMap<TableId, Weak<Numbers>>>,
+    tables: Mutex<BTreeMap<TableId, Weak<TableState>>>,
+    partitions: Arc<PartitionWrites>,
 }
 
 impl Generations {
     /// The handle of a table, which is made if there is none. All handles of a table share its generation.
     pub fn handle(&self, id: TableId) -> TableHandle {
         let mut tables = self.tables.lock();
-        if let Some(numbers) = tables.get(&id).and_then(Weak::upgrade) {
-            return TableHandle { id, numbers };
+        if let Some(state) = tables.get(&id).and_then(Weak::upgrade) {
+            return TableHandle { id, state };
         }
         if tables.len() >= REMEMBERED_MAX {
-            tables.retain(|_, numbers| numbers.strong_count() > 0);
+            tables.retain(|_, state| state.strong_count() > 0);
         }
-        let numbers =
-            Arc::new(Numbers { all: AtomicU64::new(self.fresh()), pages: AtomicU64::new(0) });
-        tables.insert(id, Arc::downgrade(&numbers));
-        TableHandle { id, numbers }
+        let state = Arc::new(TableState {
+            generation: AtomicU64::new(self.fresh()),
+            partitions: Arc::clone(&self.partitions),
+            ..TableState::default()
+        });
+        tables.insert(id, Arc::downgrade(&state));
+        TableHandle { id, state }
     }
 
     /// The handle of a table, if somebody has one. Without any handle, the caches hold nothing of the table that they
     /// could serve.
     pub fn known(&self, id: TableId) -> Option<TableHandle> {
-        let numbers = self.tables.lock().get(&id).and_then(Weak::upgrade)?;
-        Some(TableHandle { id, numbers })
+        let state = self.tables.lock().get(&id).and_then(Weak::upgrade)?;
+        Some(TableHandle { id, state })
     }
 
     /// Makes every entry of the table a miss, including those of requests in flight.
     pub fn drop_table(&self, table: &TableHandle) {
-        table.numbers.all.store(self.fresh(), Ordering::Release);
-    }
-
-    /// Makes every page of the table a miss, including those of requests in flight.
-    pub fn drop_pages(&self, table: &TableHandle) {
-        table.numbers.pages.store(self.fresh(), Ordering::Release);
+        table.state.generation.store(self.fresh(), Ordering::Release);
     }
 
     /// Makes every entry of every known table a miss.
     pub fn drop_all(&self) {
         let tables = self.tables.lock();
-        for numbers in tables.values().filter_map(Weak::upgrade) {
-            numbers.all.store(self.fresh(), Ordering::Release);
+        for state in tables.values().filter_map(Weak::upgrade) {
+            state.generation.store(self.fresh(), Ordering::Release);
         }
     }
 

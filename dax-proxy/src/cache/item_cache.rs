@@ -1,5 +1,9 @@
 //! The item cache: a store of entries, with the fences beside it.
 
+#[cfg(test)]
+mod tests;
+mod tickets;
+
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +14,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::tickets::{FillTicket, WriteTicket};
 use super::entry::CachedItem;
-use super::fences::{Fences, FillBegin, FillFence, WriteEnd, WriteVerdict};
+use super::fences::{Fences, FillBegin, WriteEnd, WriteVerdict};
 use super::generations::TableHandle;
 use super::key::CacheKey;
+use super::lifetimes::{BRIEF, Doubts, Expiry, LATE_WRITES_WITHIN};
 use super::store::{Store, Usage, Weigh};
 
 /// Locks that share the fences. With 32 busy threads, two rarely wait for the same one.
@@ -31,6 +37,50 @@ pub struct StoredItem {
     item: CachedItem,
     stored_at: Instant,
     generation: u64,
+    expiry: Expiry,
+    origin: Origin,
+}
+
+/// How an item came into the cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// By a write, which the observer was told of.
+    Written,
+    /// By a fill, or as a copy of another node's entry.
+    Read,
+    /// In either way, while a write of unknown outcome could still change it. The entry lives for [`BRIEF`].
+    Doubted,
+}
+
+/// The part of an entry's life that is over. A copy on another node inherits it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Age {
+    /// Time since the item came from the store.
+    pub elapsed: Duration,
+    /// Whether the entry lives only for [`BRIEF`].
+    pub is_brief: bool,
+}
+
+impl StoredItem {
+    fn new(
+        table: &TableHandle,
+        item: CachedItem,
+        origin: Origin,
+        age: Duration,
+        now: Instant,
+    ) -> Self {
+        Self {
+            expiry: table.lifetimes().expiry_of(&item, age),
+            item,
+            stored_at: now.checked_sub(age).unwrap_or(now),
+            generation: table.generation(),
+            origin,
+        }
+    }
+
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.stored_at)
+    }
 }
 
 impl Weigh for StoredItem {
@@ -55,6 +105,7 @@ pub struct ItemCache<E> {
     /// Fences and fills in flight: never more than requests in flight, and never evicted.
     shards: Box<[Mutex<Fences<Flight<E>>>]>,
     hasher: RandomState,
+    doubts: Doubts,
 }
 
 /// What a reader does after a miss.
@@ -72,11 +123,11 @@ pub enum FillStart<E: Clone> {
 pub enum WriteOutcome {
     /// The store has acknowledged the write, and the item is now this.
     Image(CachedItem),
-    /// The store has acknowledged the write, but the new item is not known here.
+    /// The write is over and may have changed the item, but the new item is not known here.
     NoImage,
     /// The store refused the write, and surely wrote nothing.
     NotExecuted,
-    /// The write may have happened.
+    /// The write may have happened, or may still happen.
     Unknown,
 }
 
@@ -93,15 +144,35 @@ impl<E: Clone> ItemCache<E> {
         observer: Option<Arc<dyn Observer>>,
     ) -> Arc<Self> {
         let shards = (0..SHARDS).map(|_| Mutex::new(Fences::default())).collect();
-        Arc::new(Self { observer, store, ttl, shards, hasher: RandomState::default() })
+        Arc::new(Self {
+            observer,
+            store,
+            ttl,
+            shards,
+            hasher: RandomState::default(),
+            doubts: Doubts::default(),
+        })
     }
 
-    /// The entry of `key`, if it is still valid. Takes none of the cache's own locks.
+    /// Returns the entry of `key`, if it may be served. It never waits for one of the cache's own locks.
     pub fn lookup(&self, table: &TableHandle, key: &[u8], now: Instant) -> Option<CachedItem> {
-        let stored = self.store.get(key)?;
-        let expired =
-            self.ttl.is_some_and(|ttl| now.saturating_duration_since(stored.stored_at) >= ttl);
-        (!expired && stored.generation == table.generation()).then_some(stored.item)
+        let stored = self.store.get(key).filter(|_| !table.is_suspended())?;
+        Some(self.valid(table, key, stored, now)?.item)
+    }
+
+    /// Returns the entry of `key` for a comparison. That does not count as a use, and works while hits are suspended.
+    pub fn held(&self, table: &TableHandle, key: &CacheKey, now: Instant) -> Option<CachedItem> {
+        Some(self.peek(table, key, now)?.item)
+    }
+
+    /// Returns the age of the entry of `key`, or else that of an entry which is filled now.
+    pub fn age_of(&self, table: &TableHandle, key: &CacheKey, now: Instant) -> Age {
+        match self.peek(table, key, now) {
+            Some(stored) => {
+                Age { elapsed: stored.age(now), is_brief: stored.origin == Origin::Doubted }
+            }
+            None => Age { elapsed: Duration::ZERO, is_brief: self.doubts.has(key, now) },
+        }
     }
 
     /// A reader has missed. It fetches the item, or waits for the request that already does.
@@ -122,7 +193,9 @@ impl<E: Clone> ItemCache<E> {
             FillBegin::Join(flight) => FillStart::Join(flight),
             FillBegin::Lead(fence) => FillStart::Lead(FillTicket {
                 cache: Arc::clone(self),
+                table: table.clone(),
                 key: key.clone(),
+                age: Age::default(),
                 generation,
                 fence: Some(fence),
                 sender,
@@ -147,7 +220,7 @@ impl<E: Clone> ItemCache<E> {
     pub fn add_native(&self, key: CacheKey, held: &CachedItem, answer: Bytes) {
         // Writes change the store under the same lock, so this cannot bring back an entry that they have dropped.
         let _fences = self.shard(&key).lock();
-        let Some(stored) = self.store.get(key.as_bytes()) else {
+        let Some(stored) = self.store.peek(key.as_bytes()) else {
             return;
         };
         if !stored.item.is(held) {
@@ -159,9 +232,43 @@ impl<E: Clone> ItemCache<E> {
     }
 
     /// The item was changed past this cache. The entry is dropped. A fill in flight is answered to its readers and not
-    /// stored. For the fences this is a write of unknown outcome that begins and ends at once.
+    /// stored. For the fences this is a write that begins and ends at once.
     pub fn changed_elsewhere(self: &Arc<Self>, table: &TableHandle, key: CacheKey, now: Instant) {
-        self.start_write(table, key).finish(WriteOutcome::Unknown, now);
+        self.start_write(table, key).finish(WriteOutcome::NoImage, now);
+    }
+
+    /// Makes the entries of `key` that are stored within `period` live only for [`BRIEF`].
+    pub fn doubt(&self, key: &CacheKey, period: Duration, now: Instant) {
+        self.doubts.add(key, period, now);
+    }
+
+    /// Keeps the entry of `key`, but ends its pages and has the observer drop the copies that others hold.
+    pub fn end_copies(&self, table: &TableHandle, key: &CacheKey, now: Instant) {
+        let _fences = self.shard(key).lock();
+        table.end_pages_of(key);
+        self.tell(key, None, now);
+    }
+
+    /// Whether the entry of `key` comes from a write, so that everybody who follows this cache has heard of it.
+    pub fn is_written(&self, key: &CacheKey) -> bool {
+        self.store.peek(key.as_bytes()).is_some_and(|stored| stored.origin == Origin::Written)
+    }
+
+    /// Stores a copy of the primary's entry. Unlike a write, it ends no page and is not reported to the observer.
+    pub fn store_copy(
+        &self,
+        table: &TableHandle,
+        key: CacheKey,
+        item: CachedItem,
+        age: Duration,
+        now: Instant,
+    ) {
+        let origin = if self.doubts.has(&key, now) { Origin::Doubted } else { Origin::Read };
+        let stored = StoredItem::new(table, item, origin, age, now);
+        let fences = self.shard(&key).lock();
+        if !fences.has_write(&key) {
+            self.store.insert(key, stored);
+        }
     }
 
     /// Whether a write of the key through this cache is in flight.
@@ -174,8 +281,8 @@ impl<E: Clone> ItemCache<E> {
         self.store.keys()
     }
 
-    /// Passes the entry of a key and its age to `tell`, if the entry is still valid. This happens in the critical
-    /// section of the key.
+    /// Passes the entry of a key and its age to `tell`, if the entry is valid and not brief. This happens in the
+    /// critical section of the key.
     pub fn tell_held(
         &self,
         table: &TableHandle,
@@ -184,10 +291,10 @@ impl<E: Clone> ItemCache<E> {
         tell: impl FnOnce(&CachedItem, Duration),
     ) {
         let _fences = self.shard(key).lock();
-        if let (Some(item), Some(stored)) =
-            (self.lookup(table, key.as_bytes(), now), self.store.get(key.as_bytes()))
+        if let Some(stored) = self.peek(table, key, now)
+            && stored.origin != Origin::Doubted
         {
-            tell(&item, now.saturating_duration_since(stored.stored_at));
+            tell(&stored.item, stored.age(now));
         }
     }
 
@@ -199,6 +306,43 @@ impl<E: Clone> ItemCache<E> {
     /// Number of keys with a fill or a write in flight.
     pub fn in_flight(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().len()).sum()
+    }
+
+    fn peek(&self, table: &TableHandle, key: &CacheKey, now: Instant) -> Option<StoredItem> {
+        self.valid(table, key.as_bytes(), self.store.peek(key.as_bytes())?, now)
+    }
+
+    /// Returns the entry unless it has ended.
+    fn valid(
+        &self,
+        table: &TableHandle,
+        key: &[u8],
+        mut stored: StoredItem,
+        now: Instant,
+    ) -> Option<StoredItem> {
+        let (age, lifetimes) = (stored.age(now), table.lifetimes());
+        if stored.generation != table.generation()
+            || lifetimes.ttl_or(self.ttl).is_some_and(|ttl| age >= ttl)
+            || (stored.origin == Origin::Doubted && age >= BRIEF)
+        {
+            return None;
+        }
+        if !lifetimes.is_current(stored.expiry) {
+            stored.expiry = lifetimes.expiry_of(&stored.item, age);
+            self.keep_expiry(CacheKey::compact(key), &stored);
+        }
+        (!stored.expiry.has_ended(age)).then_some(stored)
+    }
+
+    /// Saves a recomputed expiry, unless the key is locked. The next hit then computes it again.
+    #[cold]
+    fn keep_expiry(&self, key: CacheKey, computed: &StoredItem) {
+        if let Some(_fences) = self.shard(&key).try_lock()
+            && let Some(stored) = self.store.peek(key.as_bytes())
+            && (stored.stored_at, &stored.item) == (computed.stored_at, &computed.item)
+        {
+            self.store.insert(key, StoredItem { expiry: computed.expiry, ..stored });
+        }
     }
 
     fn shard(&self, key: &CacheKey) -> &Mutex<Fences<Flight<E>>> {
@@ -217,11 +361,22 @@ impl<E: Clone> ItemCache<E> {
             WriteOutcome::NotExecuted => (WriteEnd::NotExecuted, None),
             WriteOutcome::Unknown => (WriteEnd::Unknown, None),
         };
+        if end == WriteEnd::Unknown {
+            self.doubts.add(key, LATE_WRITES_WITHIN, now);
+        }
+        let image = image.map(|item| {
+            let origin = if self.doubts.has(key, now) { Origin::Doubted } else { Origin::Written };
+            StoredItem::new(table, item, origin, Duration::ZERO, now)
+        });
         // For every other fill and write of the key, the verdict and the change are one step.
         let mut fences = self.shard(key).lock();
+        if end != WriteEnd::NotExecuted {
+            table.end_pages_of(key);
+        }
         match (fences.end_write(key, end), image) {
-            (WriteVerdict::Store, Some(item)) => {
-                self.tell(key, Some(&item), now);
+            (WriteVerdict::Store, Some(stored)) => {
+                // The observer cannot tell others that an entry is brief, so they get none.
+                self.tell(key, (stored.origin == Origin::Written).then_some(&stored.item), now);
                 // The whole table was dropped since the write began: the store may have executed another write after
                 // this one, of which only the table is known. This looks after the observer was told, so that it learns
                 // of a drop that comes now after this.
@@ -230,10 +385,7 @@ impl<E: Clone> ItemCache<E> {
                     self.store.remove(key.as_bytes());
                     return;
                 }
-                self.store.insert(
-                    key.clone(),
-                    StoredItem { item, stored_at: now, generation: *generation },
-                );
+                self.store.insert(key.clone(), StoredItem { generation: *generation, ..stored });
             }
             (WriteVerdict::Store, None) | (WriteVerdict::Drop, _) => {
                 self.tell(key, None, now);
@@ -257,203 +409,10 @@ impl<E: Clone> ItemCache<E> {
     }
 }
 
-/// Must be finished. If a ticket is dropped instead, the readers that wait are woken, and one of them fetches the item.
-#[must_use]
-pub struct FillTicket<E: Clone> {
-    cache: Arc<ItemCache<E>>,
-    key: CacheKey,
-    /// Generation of the table when the fill began. If the table was dropped since, the item is stored as a miss.
-    generation: u64,
-    /// `None` after the end of the fill.
-    fence: Option<FillFence>,
-    sender: watch::Sender<Option<FillResult<E>>>,
-}
-
-impl<E: Clone> FillTicket<E> {
-    /// Stores the item if the fences allow it, and hands the result to all who wait. Failures are not stored.
-    pub fn finish(self, result: FillResult<E>, now: Instant) {
-        self.finish_storing(result, true, now);
-    }
-
-    /// As [`FillTicket::finish`], but stores nothing.
-    pub fn finish_without_storing(self, result: FillResult<E>, now: Instant) {
-        self.finish_storing(result, false, now);
-    }
-
-    fn finish_storing(mut self, result: FillResult<E>, may_store: bool, now: Instant) {
-        self.end(result.as_ref().ok().filter(|_| may_store), now);
-        self.sender.send_replace(Some(result));
-    }
-
-    fn end(&mut self, item: Option<&CachedItem>, now: Instant) {
-        let Some(fence) = self.fence.take() else {
-            return;
-        };
-        let mut fences = self.cache.shard(&self.key).lock();
-        if let (true, Some(item)) = (fences.end_fill(&self.key, fence), item) {
-            let stored =
-                StoredItem { item: item.clone(), stored_at: now, generation: self.generation };
-            self.cache.store.insert(self.key.clone(), stored);
-        }
-    }
-}
-
-impl<E: Clone> Drop for FillTicket<E> {
-    fn drop(&mut self) {
-        self.end(None, Instant::now());
-    }
-}
-
-/// Must be finished with the outcome of the write. If a ticket is dropped instead, the outcome is unknown and the key
-/// is dropped.
-#[must_use]
-pub struct WriteTicket<E: Clone> {
-    cache: Arc<ItemCache<E>>,
-    table: TableHandle,
-    key: CacheKey,
-    /// Generation of the table when the write began.
-    generation: u64,
-    open: bool,
-}
-
-impl<E: Clone> WriteTicket<E> {
-    /// Ends the write. Called before the writer is answered (rule 5).
-    pub fn finish(mut self, outcome: WriteOutcome, now: Instant) {
-        self.open = false;
-        self.cache.end_write(&self, outcome, now);
-    }
-
-    /// Returns the key of the item that is being written.
-    pub fn key(&self) -> &CacheKey {
-        &self.key
-    }
-}
-
-impl<E: Clone> Drop for WriteTicket<E> {
-    fn drop(&mut self) {
-        if self.open {
-            self.cache.end_write(self, WriteOutcome::Unknown, Instant::now());
-        }
-    }
-}
-
 /// Waits for the fill of another request. `None`: that request has gone without a result, so the caller looks again.
 pub async fn joined<T: Clone>(mut flight: watch::Receiver<Option<T>>) -> Option<T> {
     match flight.wait_for(Option::is_some).await {
         Ok(result) => result.clone(),
         Err(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cache::store::MokaStore;
-    use crate::cache::{Generations, TableId};
-
-    /// Of a write that the store executed later, perhaps only the table is known. Other nodes hold what the observer
-    /// sends them.
-    #[test]
-    fn a_write_that_ends_after_its_table_was_dropped_is_told_as_unknown() {
-        #[derive(Default)]
-        struct Told(Mutex<Vec<bool>>);
-        impl Observer for Told {
-            fn changed(&self, _: &CacheKey, item: Option<&CachedItem>, _: Instant) {
-                self.0.lock().push(item.is_some());
-            }
-        }
-        let (generations, told) = (Generations::default(), Arc::<Told>::default());
-        let table = generations.handle(TableId::from_text("t"));
-        let observer = Arc::clone(&told) as Arc<dyn Observer>;
-        let store = Box::new(MokaStore::new(1 << 20));
-        let cache = ItemCache::<()>::observed(store, None, Some(observer));
-        let key = CacheKey::new(table.id(), |out| out.push(1));
-        let ticket = cache.start_write(&table, key);
-        generations.drop_table(&table);
-        ticket.finish(WriteOutcome::Image(CachedItem::Absent), Instant::now());
-        assert_eq!(told.0.lock().last(), Some(&false));
-    }
-
-    /// Entries expire; with an item TTL of 0 they do not.
-    #[test]
-    fn an_entry_lives_for_its_ttl_or_for_ever() {
-        let table = Generations::default().handle(TableId::from_text("t"));
-        let now = Instant::now();
-        let minute = Duration::from_secs(60);
-        let year = minute * 60 * 24 * 365;
-        for (ttl, after, held) in
-            [(Some(minute), minute / 2, true), (Some(minute), minute, false), (None, year, true)]
-        {
-            let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), ttl);
-            let key = CacheKey::new(table.id(), |out| out.push(1));
-            let ticket = cache.start_write(&table, key.clone());
-            ticket.finish(WriteOutcome::Image(CachedItem::Absent), now);
-            let found = cache.lookup(&table, key.as_bytes(), now + after);
-            assert_eq!(found.is_some(), held, "{ttl:?} after {after:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn ten_thousand_misses_of_one_key_are_one_read() {
-        const READERS: usize = 10_000;
-        let table = Generations::default().handle(TableId::from_text("t"));
-        let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
-        let key = CacheKey::new(table.id(), |out| out.push(1));
-        let waiting = Arc::new(tokio::sync::Barrier::new(READERS));
-        let readers = (0..READERS).map(|_| {
-            let (table, cache, key) = (table.clone(), Arc::clone(&cache), key.clone());
-            let waiting = Arc::clone(&waiting);
-            async move {
-                let start = cache.start_fill(&table, &key, Instant::now());
-                // The store answers only when all have asked.
-                waiting.wait().await;
-                match start {
-                    FillStart::Lead(ticket) => {
-                        ticket.finish(Ok(CachedItem::Absent), Instant::now());
-                        1
-                    }
-                    FillStart::Join(flight) => {
-                        assert!(matches!(joined(flight).await, Some(Ok(_))));
-                        0
-                    }
-                    FillStart::Hit(_) => panic!("nothing was there"),
-                }
-            }
-        });
-        let reads = futures::future::join_all(readers).await;
-        assert_eq!(reads.iter().sum::<usize>(), 1);
-    }
-
-    /// A native answer is added only to the entry that it was made of, and never brings a dropped entry back (invariant
-    /// 6).
-    #[test]
-    fn a_native_answer_belongs_to_one_entry() {
-        let table = Generations::default().handle(TableId::from_text("t"));
-        let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
-        let key = CacheKey::new(table.id(), |out| out.push(1));
-        let now = Instant::now();
-        let item = || CachedItem::from_item_json(br#"{"pk":{"S":"a"}}"#);
-        let write = |item| {
-            let ticket = cache.start_write(&table, key.clone());
-            ticket.finish(WriteOutcome::Image(item), now);
-        };
-        let held = || cache.lookup(&table, key.as_bytes(), now);
-        let native = || held().and_then(|item| item.native().cloned());
-        let answer = Bytes::from_static(b"\x80\xf6");
-
-        write(item());
-        let first = held().unwrap();
-        cache.add_native(key.clone(), &first, answer.clone());
-        assert_eq!(native(), Some(answer.clone()));
-        assert_eq!(held().unwrap().answer(), first.answer());
-        // Another entry with the same content does not count.
-        write(item());
-        cache.add_native(key.clone(), &first, answer.clone());
-        assert_eq!(native(), None);
-        // A dropped entry stays dropped.
-        let second = held().unwrap();
-        cache.changed_elsewhere(&table, key.clone(), now);
-        cache.add_native(key.clone(), &second, answer);
-        assert!(held().is_none());
     }
 }

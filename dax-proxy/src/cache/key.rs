@@ -5,6 +5,9 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 
+/// Length of the table id that every key begins with.
+pub(super) const TABLE_ID_BYTES: usize = 16;
+
 /// A table's identity. It is never the name, because a table may be deleted and recreated.
 ///
 /// Amazon and Stator give each table a UUID (`TableId`), which is used as it is. For endpoints that give none, see
@@ -39,7 +42,10 @@ impl TableId {
 /// Item cache: `table id (16 bytes) | partition key, memcomparable | sort key, memcomparable`. Each encoding marks its
 /// own end, so no two primary keys have the same bytes. Equal numbers have the same encoding.
 ///
-/// Query cache: `table id (16 bytes) | normalised request`.
+/// Query cache: `table id (16 bytes) | normalised request`. The request begins with the operation's name, and no partition key
+/// begins with a capital letter.
+///
+/// The table id alone stands for the table's indexes and stream. A write of that key ends all pages, and no item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CacheKey(Bytes);
 
@@ -74,6 +80,26 @@ impl CacheKey {
     /// Returns the whole key, beginning with the table id.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Returns the key that stands for the indexes and the stream of a table.
+    pub fn of_description(table: TableId) -> Self {
+        Self(Bytes::copy_from_slice(table.as_bytes()))
+    }
+
+    /// Whether this is a key of [`Self::of_description`].
+    pub fn is_description(&self) -> bool {
+        self.0.len() == TABLE_ID_BYTES
+    }
+
+    /// Whether this is a key of the query cache.
+    pub fn is_page(&self) -> bool {
+        self.0.get(TABLE_ID_BYTES).is_some_and(u8::is_ascii_uppercase)
+    }
+
+    /// Returns the bytes in an allocation of exactly their length, which is what a store counts.
+    pub(super) fn compact(bytes: &[u8]) -> Self {
+        Self(Bytes::copy_from_slice(bytes))
     }
 
     /// Reads a key that another node has sent, with its table; `None` if there are too few bytes.

@@ -5,6 +5,9 @@
 //! checker knows the whole history of the store and, for each key, the last write that was acknowledged, or executed
 //! and then given up. Everything that the cache serves must be from that write or later.
 //!
+//! The checker also knows which entries must exist. An entry ends only by a write of its key, expiry, eviction, or the
+//! drop of its table. A miss for any other reason fails the run.
+//!
 //! The checker itself is tested: a [`PlantedBug`] breaks one of the rules, and `every_planted_bug_is_caught` asserts
 //! that the checker finds it.
 
@@ -19,7 +22,8 @@ use super::driven_store::DrivenStore;
 use super::entry::CachedItem;
 use super::fences::PlantedBug;
 use super::item_cache::{FillResult, Flight, StoredItem};
-use super::store::{MokaStore, Store};
+use super::lifetimes::{BRIEF, LATE_WRITES_WITHIN};
+use super::store::{ENTRY_OVERHEAD_BYTES, MokaStore, Store};
 use super::*;
 
 const KEYS: u8 = 3;
@@ -69,6 +73,29 @@ struct KeyModel {
     arrived_since_drop: bool,
     writes_in_flight: usize,
     overlapped: bool,
+    /// How often a write has begun or ended.
+    write_events: u64,
+    /// Until when the cache must have an entry.
+    held_until: Option<Instant>,
+    /// Until when a write of unknown outcome shortens the life of new entries.
+    doubted_until: Option<Instant>,
+}
+
+impl KeyModel {
+    fn must_hold(&mut self, now: Instant) {
+        let is_doubted = self.doubted_until.is_some_and(|until| now < until);
+        self.held_until = Some(now + if is_doubted { BRIEF } else { TTL });
+    }
+
+    fn unknown_outcome(&mut self, now: Instant) {
+        self.held_until = None;
+        self.doubted_until = Some(now + LATE_WRITES_WITHIN);
+    }
+
+    /// Returns a number that changes with the next write, or `None` while one is in flight.
+    fn quiet(&self) -> Option<u64> {
+        (self.writes_in_flight == 0).then_some(self.write_events)
+    }
 }
 
 enum Pending {
@@ -94,6 +121,7 @@ enum Pending {
         ticket: FillTicket<()>,
         floor: usize,
         drops: u64,
+        quiet: Option<u64>,
     },
     Filled {
         key: u8,
@@ -101,6 +129,7 @@ enum Pending {
         seen: Version,
         floor: usize,
         drops: u64,
+        quiet: Option<u64>,
     },
     Joined {
         key: u8,
@@ -184,8 +213,8 @@ impl World {
             }
             42..94 => self.advance(),
             94..96 => {
-                if let Some(driven) = &self.driven {
-                    driven.evict(0);
+                if let Some(key) = self.driven.as_ref().and_then(|driven| driven.evict(0)) {
+                    self.model(key.as_bytes()[16]).held_until = None;
                 }
                 Ok(())
             }
@@ -197,7 +226,7 @@ impl World {
                 self.generations.drop_table(&self.table);
                 self.drops += 1;
                 for model in self.keys.values_mut() {
-                    model.arrived_since_drop = false;
+                    (model.arrived_since_drop, model.held_until) = (false, None);
                 }
                 Ok(())
             }
@@ -224,11 +253,14 @@ impl World {
         if let Some(hit) = self.cache.lookup(&self.table, cache_key.as_bytes(), self.now) {
             return self.check_hit(key, &hit);
         }
-        let (floor, drops) = (self.model(key).floor, self.drops);
+        if self.driven.is_some() && self.keys[&key].held_until > Some(self.now) {
+            return Err(format!("the entry of key {key} has ended without a reason"));
+        }
+        let (floor, drops, quiet) = (self.model(key).floor, self.drops, self.model(key).quiet());
         match self.cache.start_fill(&self.table, &cache_key, self.now) {
             FillStart::Hit(hit) => return self.check_hit(key, &hit),
             FillStart::Lead(ticket) => {
-                self.pending.push(Pending::Fill { key, ticket, floor, drops });
+                self.pending.push(Pending::Fill { key, ticket, floor, drops, quiet });
             }
             FillStart::Join(flight) => self.pending.push(Pending::Joined { key, flight, floor }),
         }
@@ -244,6 +276,7 @@ impl World {
         let drops = self.drops;
         let model = self.model(key);
         model.writes_in_flight += 1;
+        model.write_events += 1;
         model.overlapped |= model.writes_in_flight > 1;
         let alone = !model.overlapped;
         self.pending.push(Pending::Write { key, ticket, image, knows_image, drops, alone });
@@ -253,6 +286,7 @@ impl World {
         let model = self.model(key);
         let overlapped = model.overlapped;
         model.writes_in_flight -= 1;
+        model.write_events += 1;
         if model.writes_in_flight == 0 {
             model.overlapped = false;
         }
@@ -264,6 +298,15 @@ impl World {
         let model = self.model(key);
         model.arrived_at = Some(now);
         model.arrived_since_drop |= current;
+    }
+
+    /// A fill that no write has overlapped must be stored.
+    fn filled(&mut self, key: u8, quiet: Option<u64>, drops: u64) {
+        let (now, is_current) = (self.now, self.drops == drops);
+        let model = self.model(key);
+        if is_current && quiet.is_some() && quiet == model.quiet() {
+            model.must_hold(now);
+        }
     }
 
     /// Takes one step of one request in flight.
@@ -279,6 +322,7 @@ impl World {
                 // Given up before the store has executed it, which may still happen.
                 self.end_write(key);
                 ticket.finish(WriteOutcome::Unknown, now);
+                self.model(key).unknown_outcome(now);
                 self.pending.push(Pending::Orphan { key, image });
             }
             Pending::Write { key, ticket, .. } if chance == 1 => {
@@ -295,8 +339,10 @@ impl World {
                 // The store has executed it, and the answer is lost, or the request was dropped. Nobody was told that
                 // it has happened, but the old item must not be served any more.
                 self.end_write(key);
-                drop(ticket);
+                // A dropped ticket reads the real clock, and a run must not depend on that.
+                ticket.finish(WriteOutcome::Unknown, now);
                 let model = self.model(key);
+                model.unknown_outcome(now);
                 model.floor = model.floor.max(at);
             }
             Pending::Written { key, ticket, at, knows_image, drops, alone } => {
@@ -309,10 +355,11 @@ impl World {
                 self.arrived(key, drops);
                 ticket.finish(outcome, now);
                 let model = self.model(key);
-                model.floor = model.floor.max(at);
+                (model.floor, model.held_until) = (model.floor.max(at), None);
                 // If no other write of the key is in flight, the written item is cached at once: a cache that holds
                 // nothing would be safe and useless.
                 if alone && knows_image && self.driven.is_some() && drops == self.drops {
+                    self.model(key).must_hold(now);
                     let cache_key = self.key(key);
                     let hit = self.cache.lookup(&self.table, cache_key.as_bytes(), now);
                     if hit.as_ref().map(version) != Some(image) {
@@ -321,14 +368,15 @@ impl World {
                 }
             }
             Pending::Fill { ticket, .. } if chance == 0 => drop(ticket),
-            Pending::Fill { key, ticket, floor, drops } => {
+            Pending::Fill { key, ticket, floor, drops, quiet } => {
                 let seen = *self.model(key).history.last().unwrap();
-                self.pending.push(Pending::Filled { key, ticket, seen, floor, drops });
+                self.pending.push(Pending::Filled { key, ticket, seen, floor, drops, quiet });
             }
             Pending::Filled { ticket, .. } if chance == 0 => ticket.finish(Err(()), now),
-            Pending::Filled { key, ticket, seen, floor, drops } => {
+            Pending::Filled { key, ticket, seen, floor, drops, quiet } => {
                 self.arrived(key, drops);
                 ticket.finish(Ok(item(seen)), now);
+                self.filled(key, quiet, drops);
                 self.check("fill", key, seen, floor)?;
             }
             Pending::Joined { key, flight, floor } => {
@@ -368,7 +416,8 @@ fn a_hit_is_never_older_than_the_last_acknowledged_write() {
 #[test]
 fn the_same_holds_over_moka_when_it_evicts() {
     // Room for about two of the three keys.
-    let hits: usize = (0..300).map(|seed| run(seed, Some(750), None).unwrap()).sum();
+    let bytes = ENTRY_OVERHEAD_BYTES as u64 * 5 / 2;
+    let hits: usize = (0..300).map(|seed| run(seed, Some(bytes), None).unwrap()).sum();
     assert!(hits > 300 * STEPS / 100, "only {hits} hits");
 }
 

@@ -1,7 +1,13 @@
 //! The query cache: whole pages of Query and Scan, found by the full normalised request.
 //!
-//! It promises only its TTL. Writes do not touch it, and it does not fill the item cache
+//! A page lives to its TTL, or until a write in its [`PageScope`]. It does not fill the item cache
 //! (docs/internals/dynamodb.md, "DAX behaviour"). Of several equal requests that miss at once, one asks the store.
+//!
+//! A fill takes the stamp of its scope before it reads. A write changes that stamp after the store has executed it, and before
+//! it is acknowledged. So a page from a consistent read is never served, or joined, once it lacks an acknowledged write.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +18,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::generations::TableHandle;
+use super::generations::{PageStamp, TableHandle};
 use super::key::CacheKey;
+use super::lifetimes::BRIEF;
+use super::page_scope::PageScope;
 use super::store::{Store, Usage, Weigh};
+
+/// How long a global index is assumed to lag behind its table at most.
+const INDEX_LAG: Duration = Duration::from_secs(5);
+/// The lifetime of a page with [`PageScope::Unreported`]. It is within the delay that a sidecar promises.
+const UNREPORTED_FOR: Duration = Duration::from_secs(1);
 
 /// A page as the store answered it, without `ConsumedCapacity`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,12 +45,46 @@ impl QueryPage {
     }
 }
 
-/// A page with the moment it was stored and the generation of its table then.
+/// A page, and the state of its table when its read began.
 #[derive(Clone, Debug)]
 pub struct StoredPage {
     page: QueryPage,
-    stored_at: Instant,
-    generation: (u64, u64),
+    read: PageRead,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PageRead {
+    began: Instant,
+    scope: PageScope,
+    stamp: PageStamp,
+    /// For a lagging index: the table's count of writes, if the index had caught up with all of them.
+    settled_writes: Option<u64>,
+}
+
+impl PageRead {
+    fn begin(table: &TableHandle, scope: PageScope, now: Instant) -> Self {
+        let settled_writes = match scope {
+            PageScope::LaggingIndex(_) => table.unwritten_for(INDEX_LAG, now),
+            _ => None,
+        };
+        Self { began: now, scope, stamp: table.page_stamp(scope), settled_writes }
+    }
+
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.began)
+    }
+
+    /// Whether the page may be served, apart from its TTL.
+    fn is_current(&self, table: &TableHandle, now: Instant) -> bool {
+        self.stamp == table.page_stamp(self.scope)
+            && match self.scope {
+                PageScope::Ttl | PageScope::Table | PageScope::Partition(_) => true,
+                PageScope::LaggingIndex(_) => {
+                    self.age(now) < BRIEF || self.settled_writes == Some(table.writes())
+                }
+                PageScope::Unreported => self.age(now) < UNREPORTED_FOR,
+            }
+    }
 }
 
 impl Weigh for StoredPage {
@@ -52,9 +99,8 @@ pub type PageFlight<E> = watch::Receiver<Option<Result<QueryPage, E>>>;
 /// The cached pages, and the fills in flight. `E` is the store's failure, which waiting readers share.
 pub struct QueryCache<E> {
     store: Box<dyn Store<StoredPage>>,
-    ttl: Duration,
-    /// Fills in flight: never more than requests in flight.
-    flights: Mutex<BTreeMap<CacheKey, PageFlight<E>>>,
+    /// The newest fill in flight of each page: never more than requests in flight.
+    flights: Mutex<BTreeMap<CacheKey, (PageRead, PageFlight<E>)>>,
 }
 
 /// What a reader does after a miss.
@@ -68,40 +114,79 @@ pub enum PageFillStart<E: Clone> {
 }
 
 impl<E: Clone> QueryCache<E> {
-    /// An empty cache. With `--query-ttl-millis 0` there is none.
-    pub fn new(store: Box<dyn Store<StoredPage>>, ttl: Duration) -> Arc<Self> {
-        Arc::new(Self { store, ttl, flights: Mutex::new(BTreeMap::new()) })
+    /// Returns an empty cache. Each lookup names the TTL of its table.
+    pub fn new(store: Box<dyn Store<StoredPage>>) -> Arc<Self> {
+        Arc::new(Self { store, flights: Mutex::new(BTreeMap::new()) })
     }
 
-    /// The page of the request, if it is still valid.
-    pub fn lookup(&self, table: &TableHandle, key: &[u8], now: Instant) -> Option<QueryPage> {
-        let stored = self.store.get(key)?;
-        let expired = now.saturating_duration_since(stored.stored_at) >= self.ttl;
-        (!expired && stored.generation == table.page_generation()).then_some(stored.page)
+    /// The page of the request, if it may be served.
+    pub fn lookup(
+        &self,
+        table: &TableHandle,
+        key: &[u8],
+        ttl: Duration,
+        now: Instant,
+    ) -> Option<QueryPage> {
+        let StoredPage { page, read } = self.store.get(key)?;
+        (read.age(now) < ttl && read.is_current(table, now) && !table.is_suspended())
+            .then_some(page)
     }
 
-    /// A reader has missed. It fetches the page, or waits for the request that already does.
+    /// A reader has missed. It fetches the page, or waits for a request that does and that no write has overtaken.
     pub fn start_fill(
         self: &Arc<Self>,
         table: &TableHandle,
         key: &CacheKey,
+        scope: PageScope,
+        ttl: Duration,
         now: Instant,
     ) -> PageFillStart<E> {
         let mut flights = self.flights.lock();
-        if let Some(page) = self.lookup(table, key.as_bytes(), now) {
+        if let Some(page) = self.lookup(table, key.as_bytes(), ttl, now) {
             return PageFillStart::Hit(page);
         }
-        if let Some(flight) = flights.get(key) {
+        if let Some((read, flight)) = flights.get(key)
+            && read.scope == scope
+            && read.is_current(table, now)
+        {
             return PageFillStart::Join(flight.clone());
         }
-        let (sender, receiver) = watch::channel(None);
-        flights.insert(key.clone(), receiver);
-        PageFillStart::Lead(PageTicket {
-            cache: Arc::clone(self),
-            key: key.clone(),
-            generation: table.page_generation(),
-            sender,
-        })
+        let (read, (sender, receiver)) = (PageRead::begin(table, scope, now), watch::channel(None));
+        flights.insert(key.clone(), (read, receiver));
+        let (cache, table, key) = (Arc::clone(self), table.clone(), key.clone());
+        PageFillStart::Lead(PageTicket { cache, table, key, read, sender })
+    }
+
+    /// Returns the keys of all stored pages, including those that are no longer valid.
+    pub fn keys(&self) -> Vec<CacheKey> {
+        self.store.keys()
+    }
+
+    /// Returns a page for another node, with its scope and its age, unless a write has ended it.
+    pub fn copy(
+        &self,
+        table: &TableHandle,
+        key: &CacheKey,
+        now: Instant,
+    ) -> Option<(QueryPage, PageScope, Duration)> {
+        let StoredPage { page, read } = self.store.peek(key.as_bytes())?;
+        read.is_current(table, now).then(|| (page, read.scope, read.age(now)))
+    }
+
+    /// Stores the primary's page. This node must have applied exactly the writes that the primary had when it made the copy.
+    pub fn store_copy(
+        &self,
+        table: &TableHandle,
+        key: CacheKey,
+        copy: (QueryPage, PageScope, Duration),
+        now: Instant,
+    ) {
+        let (page, scope, age) = copy;
+        if let Some(began) = now.checked_sub(age) {
+            let read =
+                PageRead { began, scope, stamp: table.page_stamp(scope), settled_writes: None };
+            self.store.insert(key, StoredPage { page, read });
+        }
     }
 
     /// Returns how full the query cache is.
@@ -114,17 +199,19 @@ impl<E: Clone> QueryCache<E> {
 #[must_use]
 pub struct PageTicket<E: Clone> {
     cache: Arc<QueryCache<E>>,
+    table: TableHandle,
     key: CacheKey,
-    generation: (u64, u64),
+    read: PageRead,
     sender: watch::Sender<Option<Result<QueryPage, E>>>,
 }
 
 impl<E: Clone> PageTicket<E> {
     /// Stores a page, and hands the result to all who wait. Failures are not stored.
     pub fn finish(self, result: Result<QueryPage, E>, now: Instant) {
-        if let Ok(page) = &result {
-            let stored =
-                StoredPage { page: page.clone(), stored_at: now, generation: self.generation };
+        if let Ok(page) = &result
+            && self.read.is_current(&self.table, now)
+        {
+            let stored = StoredPage { page: page.clone(), read: self.read };
             self.cache.store.insert(self.key.clone(), stored);
         }
         self.sender.send_replace(Some(result));
@@ -133,47 +220,9 @@ impl<E: Clone> PageTicket<E> {
 
 impl<E: Clone> Drop for PageTicket<E> {
     fn drop(&mut self) {
-        self.cache.flights.lock().remove(&self.key);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cache::store::MokaStore;
-    use crate::cache::{Generations, TableId};
-
-    const TTL: Duration = Duration::from_secs(300);
-
-    #[test]
-    fn a_page_lives_to_its_ttl_and_misses_are_fetched_once() {
-        let generations = Generations::default();
-        let table = generations.handle(TableId::from_text("t"));
-        let cache = QueryCache::<()>::new(Box::new(MokaStore::new(1 << 20)), TTL);
-        let key = CacheKey::new(table.id(), |out| out.extend_from_slice(b"Query{}"));
-        let start = Instant::now();
-        let PageFillStart::Lead(ticket) = cache.start_fill(&table, &key, start) else { panic!() };
-        let PageFillStart::Join(flight) = cache.start_fill(&table, &key, start) else { panic!() };
-        let page = QueryPage::new(Bytes::from_static(b"{\"Count\":0}"));
-        ticket.finish(Ok(page.clone()), start);
-        assert_eq!(flight.borrow().clone(), Some(Ok(page.clone())));
-        let just_before = start + TTL - Duration::from_millis(1);
-        assert_eq!(cache.lookup(&table, key.as_bytes(), just_before), Some(page));
-        assert_eq!(cache.lookup(&table, key.as_bytes(), start + TTL), None);
-        assert!(cache.flights.lock().is_empty());
-    }
-
-    #[test]
-    fn a_failure_is_shared_but_not_kept_and_a_leader_that_leaves_frees_the_rest() {
-        let generations = Generations::default();
-        let table = generations.handle(TableId::from_text("t"));
-        let cache = QueryCache::new(Box::new(MokaStore::new(1 << 20)), TTL);
-        let key = CacheKey::new(table.id(), |out| out.push(1));
-        let now = Instant::now();
-        let PageFillStart::Lead(ticket) = cache.start_fill(&table, &key, now) else { panic!() };
-        ticket.finish(Err("no"), now);
-        let PageFillStart::Lead(ticket) = cache.start_fill(&table, &key, now) else { panic!() };
-        drop(ticket);
-        assert!(matches!(cache.start_fill(&table, &key, now), PageFillStart::Lead(_)));
+        let (mut flights, own) = (self.cache.flights.lock(), self.sender.subscribe());
+        if flights.get(&self.key).is_some_and(|(_, flight)| flight.same_channel(&own)) {
+            flights.remove(&self.key);
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! DynamoDB JSON over HTTP.
 //!
-//! [`stator_front`] reads and answers requests. This file adds what only the cache has: the bound on requests in
-//! flight, the header that tells hits from misses, and requests that the cache passes on as their caller has signed them.
+//! [`stator_front`] reads and answers requests. This file adds what only the cache has: the header that tells hits from misses, and requests that the cache passes on as their caller has signed them.
 
 use std::sync::Arc;
 
@@ -13,13 +12,13 @@ use hyper::body::Incoming;
 use stator_access::not_verified;
 use stator_audit::Source;
 use stator_front::{
-    ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, content_type, decompressed, operation,
-    read_request,
+    ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
 };
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
 use stator_model::ApiError;
+use tokio::time::Instant;
 
 use super::sidecars::answer_question;
 use super::{Clients, SidecarService};
@@ -88,7 +87,7 @@ impl HttpService {
         body: Incoming,
     ) -> Response<Full<Bytes>> {
         let Clients { front, memory, .. } = &*self.clients;
-        let _place = match self.clients.admit(None) {
+        let _place = match self.clients.proxy.place() {
             Ok(place) => place,
             Err(refusal) => return front.refuse_other(protocol, &refusal),
         };
@@ -106,30 +105,35 @@ impl HttpService {
         let operation = operation(&parts.headers);
         let trace = self.clients.front.trace(&parts.headers, operation);
         let memory = self.clients.memory.reservation();
-        let _place = match self.clients.admit(operation) {
-            Ok(place) => place,
-            Err(refusal) => {
-                let content_type = content_type(&parts.headers).unwrap_or(AMZ_JSON);
-                return self.respond(content_type, refusal.into(), memory, &trace).await;
-            }
-        };
+        if let Some(operation) = operation {
+            self.clients.proxy.metrics.count_request(operation);
+        }
+        let began = Instant::now();
         let received = read_request(&parts.headers, operation, body, &memory).await;
         let Some(Received { content_type, call }) = received else {
             return self.clients.front.not_found();
         };
         let answer = match call {
-            Ok(call) => trace.scope(self.run(call, parts, &memory)).await,
+            Ok(call) => trace.scope(self.run(call, parts, &memory, began)).await,
             Err(refusal) => refusal.into(),
         };
         self.respond(content_type, answer, memory, &trace).await
     }
 
-    async fn run(&self, call: ApiCall, parts: &Parts, memory: &Reservation) -> Answer {
+    async fn run(
+        &self,
+        call: ApiCall,
+        parts: &Parts,
+        memory: &Reservation,
+        received: Instant,
+    ) -> Answer {
         let ApiCall { operation, body } = call;
         let Clients { proxy, gate, .. } = &*self.clients;
         let sender = match gate.http(parts, &body).await {
             Ok(Some(sender)) => sender,
-            Ok(None) => return proxy.pass_as_signed(operation, parts, body, memory).await,
+            Ok(None) => {
+                return proxy.pass_as_signed(operation, parts, body, memory, received).await;
+            }
             Err(error) => {
                 return proxy.auditor.refuse_request(
                     parts,
@@ -143,7 +147,7 @@ impl HttpService {
             Ok(body) => body,
             Err(refusal) => return refusal.into(),
         };
-        let call = Call { sender, operation, body, memory: memory.clone() };
+        let call = Call { sender, operation, body, memory: memory.clone(), received };
         match Question::of(&parts.headers) {
             None => proxy.call(call).await,
             Some(question) => Box::pin(answer_question(proxy, question, call))

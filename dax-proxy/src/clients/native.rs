@@ -35,6 +35,7 @@ use crate::native::{
     REQUEST_BYTES_MAX, Request, Scanner, encode_endpoints, encode_error, encode_key_schema,
     encode_list_id, encode_names, frame_header,
 };
+use crate::operations::handling::Handling;
 
 /// How long a preamble or a request may take to arrive once it has begun, and how long the client may take to read an
 /// answer.
@@ -238,6 +239,10 @@ impl Connection<'_> {
                     if let Err(exhausted) = intake.exactly(request.len()).await {
                         return Ok(Some((self.native.refusal(&exhausted.into()), None)));
                     }
+                    if writes(frame.method) && self.has_left(stream).await {
+                        debug!("a write is dropped, because its client has closed the connection");
+                        return Ok(None);
+                    }
                     let answer = match &mut self.relay {
                         Some(relay) if relay.is_open() => {
                             let native = self.native;
@@ -250,6 +255,22 @@ impl Connection<'_> {
             }
             intake.release();
         }
+    }
+
+    /// Whether the client has closed the connection behind its request. It has then given up, and may have written a newer item
+    /// through another node. This never waits.
+    async fn has_left(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> bool {
+        while self.buffer.len() < BUFFER_BYTES {
+            let mut next = [0; 512];
+            // Otherwise tokio may postpone a read that is ready.
+            let read = pin!(tokio::task::unconstrained(stream.read(&mut next)));
+            match futures::poll!(read) {
+                Poll::Pending => return false,
+                Poll::Ready(Ok(0) | Err(_)) => return true,
+                Poll::Ready(Ok(length)) => self.buffer.extend(next.iter().take(length)),
+            }
+        }
+        false
     }
 
     /// Reserves for a request that has not arrived whole. An error is the last answer of the connection.
@@ -354,6 +375,10 @@ impl Connection<'_> {
     }
 }
 
+fn writes(method: Method) -> bool {
+    method.operation().is_some_and(|operation| Handling::of(operation).writes())
+}
+
 impl NativeService {
     /// Passes a request on to the cluster, because this sidecar does not know its caller.
     async fn pass(
@@ -365,11 +390,13 @@ impl NativeService {
         memory: &Reservation,
     ) -> Bytes {
         let proxy = &self.clients.proxy;
-        let _permit = match method.operation().map(|operation| self.clients.admit(Some(operation)))
-        {
-            Some(Err(refusal)) => return self.refusal(&refusal.into()),
-            permit => permit,
-        };
+        let operation =
+            method.operation().inspect(|operation| proxy.metrics.count_request(*operation));
+        let _place =
+            match operation.map(|operation| proxy.place_for_unread(operation, Instant::now())) {
+                Some(Err(refusal)) => return self.refusal(&refusal.into()),
+                place => place,
+            };
         proxy.metrics.passed_signed.inc();
         match relay.ask(&proxy.upstream, method, request, memory).await {
             Ok(answer) if method == Method::Endpoints && answer.first() == Some(&NO_ERROR) => {

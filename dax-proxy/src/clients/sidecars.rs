@@ -23,11 +23,12 @@ use uuid::Uuid;
 use super::Clients;
 use crate::access::Decider;
 use crate::answer::{Answer, CacheOutcome};
+use crate::cache::lifetimes::TtlAttribute;
 use crate::message::{decode, encode};
 use crate::operations::{Call, Proxy, malformed, table_name};
 use crate::sidecar::{
-    ENCRYPTED_HEADER, Feed, FeedRequest, Invalidation, Permit, Question, SNAPSHOT_HEADER,
-    TABLE_NAMES_BYTES_MAX,
+    ENCRYPTED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation, Permit, Question,
+    SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 use crate::wire::Members;
 
@@ -35,6 +36,9 @@ const BODY_BYTES_MAX: usize = 1_024 + TABLE_NAMES_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Well below the timeout of a sidecar's poll. The sidecar replaces an invalid session only if it sees the refusal.
 const UNKNOWN_KEY_WAIT: Duration = Duration::from_millis(400);
+
+/// A sidecar that gets no TTL attribute in this time asks again a minute later.
+const TTL_ATTRIBUTE_WAIT: Duration = Duration::from_millis(500);
 
 /// Sidecars that one node answers at once. The others are refused, and ask again or ask another node.
 const SIDECARS_MAX: usize = 4_096;
@@ -130,6 +134,9 @@ impl SidecarService {
         if proxy.policies.view().is_some_and(|view| view.is_encrypted) {
             response.headers_mut().insert(ENCRYPTED_HEADER, HeaderValue::from_static("true"));
         }
+        if proxy.settings.fresh_queries {
+            response.headers_mut().insert(FRESH_QUERIES_HEADER, HeaderValue::from_static("true"));
+        }
         Ok(response)
     }
 }
@@ -141,6 +148,10 @@ pub(super) async fn answer_question(
 ) -> Result<Answer, Answer> {
     let json = match question {
         Question::Permit => json!(permit(proxy, &call).await?),
+        Question::Invalidate => {
+            proxy.invalidate(&call).await?;
+            json!({"Invalidated": true})
+        }
         Question::Schema => {
             let name = table_name(&Members::parse(&call.body).map_err(malformed)?)?;
             proxy.authorize_schema(&call.sender, Operation::DescribeTable, &name).await?;
@@ -153,7 +164,14 @@ pub(super) async fn answer_question(
                 );
             }
             let id = Uuid::from_bytes(*table.handle.id().as_bytes());
-            json!({"Table": {"TableId": id, "KeySchema": schema, "AttributeDefinitions": definitions}})
+            let lifetimes = table.handle.lifetimes();
+            if matches!(lifetimes.attribute(), TtlAttribute::Unknown) {
+                drop(timeout(TTL_ATTRIBUTE_WAIT, proxy.learn_ttl_attribute(&table)).await);
+            }
+            json!({
+                "Table": {"TableId": id, "KeySchema": schema, "AttributeDefinitions": definitions},
+                "TimeToLiveDescription": {"AttributeName": lifetimes.attribute().name()},
+            })
         }
     };
     Ok(Answer::ok(json.to_string(), CacheOutcome::Bypass))

@@ -1,4 +1,4 @@
-//! Elects the primary: the holder of a lease in Kubernetes or, without a lease, always the first peer.
+//! Elects the primary: the holder of a lease in Kubernetes or in a table or, without a lease, always the first peer.
 //!
 //! The lease lasts [`DURATION`], to tolerate a slow API server. Failover is faster, because the lease lists [`Voucher`]s:
 //! replicas that repeatedly promise not to take over for [`PROMISE`]. The holder serves only while the promises of all vouchers

@@ -62,8 +62,9 @@ impl Cluster {
         };
         // A write that is dropped here has an unknown outcome, like one that times out.
         self.tasks.token().run_until_cancelled(rounds).await;
-        let session = self.stop_serving();
-        tokio::join!(self.release(store), self.leave_cluster(session));
+        let session = self.role.stop_hits();
+        // The handover comes first: this node must have stopped serving when it says goodbye.
+        tokio::join!(biased; self.hand_over(store), self.leave_cluster(session));
     }
 
     /// Takes `primary` for the primary until the owner's token is cancelled, and then leaves the cluster.
@@ -99,9 +100,7 @@ impl Cluster {
         }
         let is_retiring = self.retiring.load(Ordering::Acquire);
         if is_retiring && self.is_holder() && !self.sessions.in_sync().0.is_empty() {
-            // One of the replicas takes over once all leases that this node has granted are over.
-            self.step_down();
-            self.release(store).await;
+            self.hand_over(store).await;
         }
         let stands = self.is_holder() || !is_retiring;
         let (mut step, mut wish, mut removals) = self.next_step(stands);
@@ -205,27 +204,27 @@ impl Cluster {
     }
 
     /// Releases the lease, so that the next primary waits only for the replicas' session leases, and not for this lease to expire.
-    async fn release(&self, store: &dyn LeaseStore) {
+    /// Returns the version of the released lease, if this call has written it.
+    pub(super) async fn release(&self, store: &dyn LeaseStore) -> Option<String> {
         let calls = async {
             for _ in 0..RELEASE_CALLS {
                 let step = self.candidate.lock().release();
                 match step {
-                    Step::Rest | Step::Keep | Step::Create => return true,
+                    Step::Rest | Step::Keep | Step::Create => return Ok(None),
                     Step::Read => drop(self.read_lease(store).await),
                     Step::Write(Attempt { record, version, .. }) => {
-                        if let Some(Some(_)) =
+                        if let Some(written @ Some(_)) =
                             within_patience(store.write(record, Some(version))).await
                         {
-                            return true;
+                            return Ok(written);
                         }
                     }
                 }
             }
-            false
+            Err(())
         };
-        if timeout(RELEASE_PATIENCE, calls).await != Ok(true) {
-            warn!("cannot release the lease");
-        }
+        let released = timeout(RELEASE_PATIENCE, calls).await.unwrap_or(Err(()));
+        released.inspect_err(|()| warn!("cannot release the lease")).ok()?
     }
 
     /// Tells the primary of `session`, and then all peers, that this node stops.

@@ -4,6 +4,8 @@
 //! verified caller, in hexadecimal UTF-8. The answer is the client's, or 421 if the node is not the primary and has
 //! done nothing.
 //!
+//! `POST /v1/fill` has the same headers, and a [`Fill`](super::Fill) as its body.
+//!
 //! `x-amz-stator-caller` names the caller in full. A primary without access control ignores it, but answers 400 if
 //! `x-stator-principal` is missing. So a node omits that header whenever a policy may limit the caller.
 
@@ -21,8 +23,29 @@ use crate::answer::{Answer, CacheOutcome};
 const OPERATION: HeaderName = HeaderName::from_static("x-stator-operation");
 const PRINCIPAL: HeaderName = HeaderName::from_static("x-stator-principal");
 
+/// What the primary does with a [`Forward`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Write,
+    Fill,
+}
+
+impl Purpose {
+    pub(super) fn path(self) -> &'static str {
+        match self {
+            Self::Write => "/v1/forward",
+            Self::Fill => "/v1/fill",
+        }
+    }
+
+    pub(super) fn of_path(path: &str) -> Option<Self> {
+        [Self::Write, Self::Fill].into_iter().find(|purpose| purpose.path() == path)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Forward {
+    pub(crate) purpose: Purpose,
     /// The caller, whom the forwarding node has verified.
     pub(crate) principal: Option<Principal>,
     /// Missing if the forwarding node has no access control.
@@ -50,8 +73,6 @@ pub(crate) struct Forwarded {
 }
 
 impl Forward {
-    pub(crate) const PATH: &'static str = "/v1/forward";
-
     pub(super) fn into_http(self, uri: Uri) -> Request<Bytes> {
         let mut request = Request::new(self.body);
         *request.method_mut() = Method::POST;
@@ -73,10 +94,14 @@ impl Forward {
     /// # Errors
     /// The status to answer. It is 421, as from a node that is not the primary, if a newer node forwards an operation that
     /// this release does not know.
-    pub(super) fn of_http(headers: &HeaderMap, body: Bytes) -> Result<Self, StatusCode> {
+    pub(super) fn of_http(
+        purpose: Purpose,
+        headers: &HeaderMap,
+        body: Bytes,
+    ) -> Result<Self, StatusCode> {
         let header = |name| headers.get(name).ok_or(StatusCode::BAD_REQUEST);
         let operation = header(OPERATION)?.to_str().map_err(|_| StatusCode::BAD_REQUEST)?;
-        // Only operations of this API write.
+        // Only operations of this API are forwarded.
         let operation = Operation::from_target(&format!("DynamoDB_20120810.{operation}"));
         let name =
             headers.get(PRINCIPAL).and_then(|name| String::from_utf8(hex::decode(name).ok()?).ok());
@@ -85,6 +110,7 @@ impl Forward {
             return Err(StatusCode::BAD_REQUEST);
         }
         Ok(Self {
+            purpose,
             principal: name.map(Principal::new),
             caller,
             operation: operation.ok_or(StatusCode::MISDIRECTED_REQUEST)?,
@@ -134,16 +160,17 @@ mod tests {
     #[test]
     fn a_forwarded_write_keeps_who_asks() {
         let sent = Forward {
+            purpose: Purpose::Write,
             principal: Some(Principal::new("arn:aws:iam::1:user/żółw")),
             caller: Some(stator_access::AS_COMPONENT),
             operation: Operation::PutItem,
             body: Bytes::from_static(b"{}"),
         };
         let http = sent.clone().into_http(Uri::from_static("http://h:1/v1/forward"));
-        let read = Forward::of_http(http.headers(), http.body().clone()).unwrap();
+        let read = Forward::of_http(Purpose::Write, http.headers(), http.body().clone()).unwrap();
         assert_eq!((read.principal, read.caller), (sent.principal, sent.caller));
         assert_eq!((read.operation, read.body), (sent.operation, sent.body));
-        let unread = Forward::of_http(&HeaderMap::new(), Bytes::new());
+        let unread = Forward::of_http(Purpose::Write, &HeaderMap::new(), Bytes::new());
         assert_eq!(unread.err(), Some(StatusCode::BAD_REQUEST));
     }
 }

@@ -20,12 +20,12 @@ pub(crate) trait Call: Serialize + DeserializeOwned {
 /// A change that the primary sends to the caches of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CacheChange {
-    /// The item of this key is now this JSON; `None`: there is none.
+    /// The item of this key is now this JSON; `None`: there is none. After [`Warm`], the key may also be that of a page.
     Store {
         /// See [`crate::cache::CacheKey`].
         key: Vec<u8>,
         item: Option<Vec<u8>>,
-        /// Milliseconds since the item was stored.
+        /// Milliseconds since the item was stored. 0 marks a write, and any other age a copy of an entry.
         age_millis: u64,
     },
     /// The entry of this key may be old.
@@ -294,6 +294,110 @@ impl Call for Identify {
     type Answer = TableIdentity;
 }
 
+/// A replica asks whether it has all of the primary's entries, and that these include pages. Release 0.4 lacks this call and
+/// the following ones.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Warm {
+    pub(crate) session: u64,
+    pub(crate) pages: PageRules,
+}
+
+/// The settings that decide which writes end a page. A node takes pages only from a primary with the same ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageRules {
+    pub(crate) is_fresh: bool,
+    pub(crate) is_coherent: bool,
+}
+
+impl Call for Warm {
+    const PATH: &'static str = "/v1/warm";
+    type Answer = bool;
+}
+
+/// The primary has stopped serving. The replica answers when it serves no more hits under the session.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Resigned {
+    pub(crate) session: u64,
+}
+
+impl Call for Resigned {
+    const PATH: &'static str = "/v1/resigned";
+    type Answer = ();
+}
+
+/// The primary has released the lease, and all its replicas have answered [`Resigned`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Freed {
+    /// The version of the released lease.
+    pub(crate) version: String,
+}
+
+impl Call for Freed {
+    const PATH: &'static str = "/v1/freed";
+    type Answer = ();
+}
+
+/// A node reports a write whose outcome it does not know, and which may still take effect.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Doubt {
+    pub(crate) changes: Vec<CacheChange>,
+}
+
+impl Call for Doubt {
+    const PATH: &'static str = "/v1/doubt";
+    type Answer = ();
+}
+
+/// Asks the primary for the names of the tables whose streams it reads.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Streams;
+
+impl Call for Streams {
+    const PATH: &'static str = "/v1/streams";
+    type Answer = Vec<String>;
+}
+
+/// Asks the primary to read a stream to its current end, and to have the replicas apply what it has found.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Covers {
+    pub(crate) stream_arn: String,
+}
+
+impl Call for Covers {
+    const PATH: &'static str = "/v1/covers";
+    /// Whether that has happened.
+    type Answer = bool;
+}
+
+/// The body of a [`Forward`](super::Forward) with which a replica asks for items that it misses.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Fill {
+    pub(crate) tables: Vec<FillOfTable>,
+    /// The JSON of an eventually consistent GetItem or BatchGetItem of the whole items.
+    pub(crate) body: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FillOfTable {
+    /// The name or ARN in the request.
+    pub(crate) name: String,
+    /// The table that the name stands for on the replica.
+    pub(crate) id: [u8; 16],
+    /// See [`crate::cache::CacheKey`].
+    pub(crate) keys: Vec<Vec<u8>>,
+}
+
+/// Answers [`Fill`], as the store would.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Filled {
+    pub(crate) status: u16,
+    pub(crate) body: Vec<u8>,
+    /// The age of the oldest of the entries.
+    pub(crate) age_millis: u64,
+    /// Whether one of them lives only briefly.
+    pub(crate) is_brief: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -336,5 +440,14 @@ mod tests {
         hold::<KeepLists>();
         hold::<FindList>();
         hold::<Identify>();
+        hold::<Warm>();
+        hold::<Resigned>();
+        hold::<Freed>();
+        hold::<Doubt>();
+        hold::<Streams>();
+        hold::<Covers>();
+        crate::frozen::hold::<Fill>("/v1/fill");
+        crate::frozen::hold::<Filled>("/v1/fill answer");
+        crate::frozen::hold::<(crate::cache::PageScope, Vec<u8>)>("/v1/apply page");
     }
 }

@@ -8,7 +8,7 @@
 //! Time stands still while any task can run, so that minutes take a moment, and a run depends only on its seed.
 //!
 //! The checker knows everything that the store has ever held and, for each key, the newest write that was acknowledged
-//! when a read began. The read must return that write or a later one. A write past the cluster must be seen when the
+//! when a read began. The read, which may be a Query, must return that write or a later one. A write past the cluster must be seen when the
 //! entry expires.
 //!
 //! The checker itself is tested: each [`Mistake`] breaks one of the rules, and `every_mistake_is_caught` asserts that
@@ -82,11 +82,15 @@ enum Mistake {
     SessionsBeginWithWhatWasHeld,
     /// Fills do not read consistently.
     FillsReadAnyReplica,
+    /// Pages are read eventually consistently, and live to their TTL.
+    WritesEndNoPages,
     /// If a replica does not answer, the primary assumes that it has promised again.
     SilenceVouches,
+    /// A primary that stops hands over directly, although a replica has not confirmed the end of its lease.
+    SilenceEndsALease,
     /// A restarted node takes over as a voucher, although it has forgotten the promise of its previous process.
     NamesAreProcesses,
-    /// Nodes that are not vouchers wait only as long for the lease as release 0.3 does.
+    /// A node that is cut off from its peers, and so no voucher, waits only as long for the lease as release 0.3 does.
     NobodyWaitsOutTheLease,
     /// A write of the lease whose outcome is unknown counts as done.
     UnknownWritesSucceed,
@@ -100,6 +104,8 @@ enum Mistake {
 struct Counts {
     hits: usize,
     other_reads: usize,
+    /// Hits of Query. The two counts above are of items.
+    page_hits: usize,
     acknowledged: usize,
     /// The write was refused, or its outcome is unknown.
     not_acknowledged: usize,
@@ -181,9 +187,10 @@ impl World {
                 continue;
             }
             let asked = Instant::now();
-            let done = match self.random.below(10) {
+            let done = match self.random.below(11) {
                 0..3 => self.write(&node).await,
                 3 => self.read_all(&node).await,
+                4 => self.query(&node).await,
                 _ => self.read(&node).await,
             };
             let at = self.end - LASTS;
@@ -207,6 +214,7 @@ impl World {
             operation,
             body: body.to_string().into(),
             memory: stator_kit::memory::Budget::default().reservation(),
+            received: Instant::now(),
         };
         let answer = node.proxy.call(call).await;
         let body = serde_json::from_slice(&answer.body).unwrap();
@@ -220,6 +228,21 @@ impl World {
         match self.call(node, Operation::GetItem, body).await {
             Some((answer, body)) if answer.status.is_success() => {
                 self.check(key, floor, version(&body["Item"]), answer.outcome)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn query(&self, node: &Node) -> Result<(), String> {
+        let key = self.one_of(&[KEYS[0], KEYS[1], KEYS[2], FOREIGN]);
+        let floor = self.floor(key);
+        let body = json!({
+            "TableName": "orders", "KeyConditionExpression": "pk = :pk", "ExpressionAttributeValues": {":pk": {"S": key}},
+        });
+        match self.call(node, Operation::Query, body).await {
+            Some((answer, body)) if answer.status.is_success() => {
+                self.counts.lock().page_hits += usize::from(answer.outcome == CacheOutcome::Hit);
+                self.check_version(key, floor, version(&body["Items"][0]), answer.outcome)
             }
             _ => Ok(()),
         }
@@ -263,6 +286,16 @@ impl World {
             counts.hits += usize::from(hit);
             counts.other_reads += usize::from(!hit);
         }
+        self.check_version(key, floor, seen, outcome)
+    }
+
+    fn check_version(
+        &self,
+        key: &str,
+        floor: usize,
+        seen: Version,
+        outcome: CacheOutcome,
+    ) -> Result<(), String> {
         let now = Instant::now();
         self.store.history(key, |held| {
             if !held[floor..].iter().any(|(version, _)| *version == seen) {
@@ -341,11 +374,11 @@ impl World {
             match self.random.below(50) {
                 0 => self.store.write(FOREIGN, Some(self.new_version())),
                 1 if node.lives() => {
-                    let body = json!({"TableName": "orders"});
+                    let body = json!({"TableName": "orders", "ReplicaUpdates": []});
                     self.call(&node, Operation::UpdateTable, body).await;
                 }
                 // If this happened too often, no old entry would be left to find on a node that has missed changes.
-                place @ 2..5 => node.held.evict(usize::try_from(place).unwrap()),
+                place @ 2..5 => drop(node.held.evict(usize::try_from(place).unwrap())),
                 _ => {}
             }
         }
@@ -489,6 +522,7 @@ fn no_read_through_any_node_is_older_than_the_last_acknowledged_write() {
     for seed in 0..seeds() {
         let counts = run(seed, None).unwrap();
         all.hits += counts.hits;
+        all.page_hits += counts.page_hits;
         all.acknowledged += counts.acknowledged;
         all.other_reads += counts.other_reads;
         all.not_acknowledged += counts.not_acknowledged;
@@ -497,7 +531,7 @@ fn no_read_through_any_node_is_older_than_the_last_acknowledged_write() {
     println!("{all:?}");
     // Without hits, and without faults that matter, the test would prove nothing.
     assert!(all.hits > all.other_reads / 4 && all.acknowledged > all.not_acknowledged, "{all:?}");
-    assert!(all.successions > 10, "{all:?}");
+    assert!(all.successions > 10 && all.page_hits > 30, "{all:?}");
 }
 
 /// Runs of the test above.
@@ -511,9 +545,10 @@ fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 0),
-        (Mistake::SilenceIsConsent, 4),
+        (Mistake::SilenceIsConsent, 0),
         (Mistake::SessionsBeginWithWhatWasHeld, 0),
         (Mistake::FillsReadAnyReplica, 0),
+        (Mistake::WritesEndNoPages, 0),
     ] {
         println!("{mistake:?}");
         assert_caught(pinned, 0..200, |seed| run(seed, Some(mistake)).is_err());

@@ -19,11 +19,13 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::Cluster;
-use super::forward::{Forward, to_http};
+use super::forward::{Forward, Purpose, to_http};
 use super::message::{
-    Admission, Applied, Apply, Call, Enlist, FindList, Goodbye, Hello, Identify, Join, KeepLists,
-    Leave, Renew, Renewal, Settle, TableIdentity, Vouch,
+    Admission, Applied, Apply, Call, Covers, Doubt, Enlist, FindList, Freed, Goodbye, Hello,
+    Identify, Join, KeepLists, Leave, Renew, Renewal, Resigned, Settle, Streams, TableIdentity,
+    Vouch, Warm,
 };
+use super::primary::FAST_CALL;
 use super::transport::call;
 use crate::answer::Answer;
 use crate::message::{decode, encode};
@@ -37,7 +39,7 @@ const JOIN_PATIENCE: Duration = Duration::from_millis(250);
 
 /// What the rest of this node does for its peers.
 pub(crate) trait PeerHandler: Send + Sync + 'static {
-    /// Executes a client's write. `None`: this node is not the primary, and has done nothing.
+    /// Executes a client's write, or a replica's fill. `None`: this node is not the primary, and has done nothing.
     fn forwarded(
         &self,
         request: Forward,
@@ -52,6 +54,12 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
 
     /// Which table has that name, for the caches of the whole cluster. Only the primary knows.
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity>;
+
+    /// The names of the tables whose streams this node reads.
+    fn streams(&self) -> Vec<String>;
+
+    /// Answers [`Covers`].
+    fn covers(&self, stream_arn: String) -> BoxFuture<'static, bool>;
 }
 
 /// Serves peers until the owner's token is cancelled.
@@ -89,8 +97,8 @@ impl PeerServer {
         if parts.method != Method::POST {
             return status(StatusCode::NOT_FOUND);
         }
-        if parts.uri.path() == Forward::PATH {
-            return self.forwarded(&parts.headers, body, received, memory).await;
+        if let Some(purpose) = Purpose::of_path(parts.uri.path()) {
+            return self.forwarded(purpose, &parts.headers, body, received, memory).await;
         }
         // Leases and changes never wait behind clients. Each peer sends few at a time.
         let intake = Intake::forced(&memory, 2);
@@ -108,6 +116,7 @@ impl PeerServer {
     /// other's memory.
     async fn forwarded(
         &self,
+        purpose: Purpose,
         headers: &HeaderMap,
         body: Incoming,
         received: Instant,
@@ -123,7 +132,7 @@ impl PeerServer {
         if let Err(refusal) = reserve_for_json(&body, &memory).await {
             return to_http(refusal.into());
         }
-        let request = match Forward::of_http(headers, body) {
+        let request = match Forward::of_http(purpose, headers, body) {
             Ok(request) => request,
             Err(refusal) => return status(refusal),
         };
@@ -167,6 +176,12 @@ impl PeerServer {
                 let Identify { name } = read(body)?;
                 encode(&self.handler.identify(name).await)
             }
+            Resigned::PATH => encode(&cluster.answer_resigned(read(body)?)),
+            Freed::PATH => encode(&cluster.answer_freed(read(body)?)),
+            Doubt::PATH => encode(&cluster.answer_doubt(&read(body)?)),
+            Warm::PATH => encode(&cluster.answer_warm(read(body)?)),
+            Streams::PATH => encode(&read::<Streams>(body).map(|Streams| self.handler.streams())?),
+            Covers::PATH => encode(&self.handler.covers(read::<Covers>(body)?.stream_arn).await),
             _ => return None,
         })
     }
@@ -193,8 +208,10 @@ impl Cluster {
         // If changes could not reach the replica, it would hold up every write until its lease has run out, and then join
         // again.
         let nothing = Apply { session: number, first: 1, changes: Vec::new() };
+        let asked = Instant::now();
         let heard = call(self.transport.as_ref(), peer, &nothing, JOIN_PATIENCE).await;
-        if !matches!(heard, Ok(Applied::UpTo(_))) {
+        let is_still_slow = self.sessions.was_slow(&peer.name) && asked.elapsed() > FAST_CALL;
+        if is_still_slow || !matches!(heard, Ok(Applied::UpTo(_))) {
             return Admission::Unreachable;
         }
         let Some(session) = self.sessions.join(join, Instant::now()) else {

@@ -7,17 +7,21 @@
 //! The critical section that decides about a change also puts it into the queues of all sessions, and each replica carries
 //! changes out in that order. The primary acknowledges a write when every session has carried it out or has ended. A session
 //! ends in one of three ways: the replica leaves; it does not know the session any more; or its lease runs out without an
-//! answer. In the last case the replica is *expelled*, and begins a new session without entries.
+//! answer. In the last case the replica is *expelled*, and begins a new session without entries. A replica that slows
+//! every write gets no more leases either, and joins again only when it is fast ([`pace`]).
 //!
 //! A replica that was expelled must not take over with what it holds. So the primary first writes the lease without it.
 //!
 //! When its [`Mandate`] expires, the primary pauses: it serves no hits, and grants session leases of zero length. The sessions
 //! continue, so all nodes still have their entries when the mandate is extended.
 
+mod pace;
 mod replica_session;
 #[cfg(test)]
 mod tests;
+mod warming;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,6 +30,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+pub(super) use self::pace::FAST_CALL;
 use self::replica_session::ReplicaSession;
 use super::election::Mandate;
 use super::message::{CacheChange, Join, Member, Renew, Renewal};
@@ -72,6 +77,8 @@ struct State {
     /// Number of the last tenure: what began in one is not acknowledged in another.
     number: u64,
     open: Vec<Arc<ReplicaSession>>,
+    /// The peers whose last session has ended because they were slow.
+    slow: BTreeSet<String>,
 }
 
 /// A time as the primary.
@@ -117,12 +124,19 @@ impl ReplicaSessions {
 
     /// This node is not the primary any more. Returns whether it had a tenure.
     pub(crate) fn give_up(&self) -> bool {
+        self.resign().is_some()
+    }
+
+    /// As [`Self::give_up`]. Returns the ids and peer names of the sessions that may still have leases; `None` without a tenure.
+    pub(super) fn resign(&self) -> Option<Vec<(u64, String)>> {
         let mut state = self.state.lock();
-        let had_tenure = state.tenure.take().is_some();
+        let tenure = state.tenure.take();
+        let open =
+            state.open.iter().map(|session| (session.id, session.member.name.clone())).collect();
         self.follow(&state);
         self.listing.send_replace(Listing::default());
         state.end_all();
-        had_tenure
+        tenure.map(|_| open)
     }
 
     /// Runs `change` on the mandate. The new limit applies to hits and session leases as soon as this returns.
@@ -178,7 +192,12 @@ impl ReplicaSessions {
         });
     }
 
-    /// Waits until the list must be written without some replica.
+    /// Makes the election start its next round now.
+    pub(super) fn wake_election(&self) {
+        self.unlist.notify_one();
+    }
+
+    /// Waits until the list must be written without some replica, or [`Self::wake_election`] is called.
     pub(crate) async fn wants_listing(&self) {
         self.unlist.notified().await;
     }
@@ -273,10 +292,20 @@ impl ReplicaSessions {
                 session.condemn();
             }
         }
+        state.slow.remove(&join.member.name);
         let session = ReplicaSession::new(join, now);
         state.open.push(Arc::clone(&session));
         self.any.store(true, Ordering::Release);
         Some(session)
+    }
+
+    /// Whether the peer must show that it is fast before it joins.
+    pub(super) fn was_slow(&self, name: &str) -> bool {
+        self.state.lock().slow.contains(name)
+    }
+
+    pub(super) fn session(&self, id: u64) -> Option<Arc<ReplicaSession>> {
+        self.state.lock().open.iter().find(|session| session.id == id).cloned()
     }
 
     pub(crate) fn leave(&self, id: u64) {
@@ -300,6 +329,7 @@ impl ReplicaSessions {
         let session = state.open.iter().find(|session| session.id == renew.session);
         if let Some(session) = session {
             session.listed.store(renew.listed, Ordering::Relaxed);
+            session.warming.lease_requested();
         }
         match session.and_then(|session| session.grant(received, state.serves_until())) {
             None => Renewal::Ended,
@@ -327,7 +357,14 @@ impl ReplicaSessions {
         peer: Peer,
         transport: Arc<dyn Transport>,
     ) {
-        let why = session.send_changes(&peer, transport.as_ref()).await;
+        let on_slow = || {
+            tracing::warn!(
+                replica = peer.name,
+                "a replica slows every write: it serves no hits until it is fast again"
+            );
+            self.state.lock().slow.insert(peer.name.clone());
+        };
+        let why = session.send_changes(&peer, transport.as_ref(), on_slow).await;
         if !session.has_ended() {
             self.take_off(&session);
         }

@@ -55,7 +55,7 @@ impl Cluster {
                     unreachable = admission == Some(Admission::Unreachable);
                     if unreachable && !was_unreachable {
                         warn!(
-                            "the primary cannot reach this node, which serves no hits until it can"
+                            "the primary cannot reach this node, or only slowly: this node serves no hits meanwhile"
                         );
                     }
                     if admission == Some(Admission::Granted) {
@@ -74,14 +74,23 @@ impl Cluster {
         }
     }
 
-    /// Returns why this node is not ready after it has `waited` this long. `None` if it has a session, or no peer holds the lease.
+    /// Returns why this node is not ready after it has `waited` this long. `None` if it has a session and the primary's
+    /// entries, or if no peer holds the lease or is about to.
     pub(crate) fn awaited(&self, waited: Duration) -> Option<String> {
+        if self.role.cold_session().is_some() {
+            return Some("copying the primary's entries".to_owned());
+        }
         let has_session = self.role.primary().is_some();
         match &*self.view.lock() {
             View::Other { holder, read_at: Some(_), .. }
                 if self.is_peer(holder) && !has_session =>
             {
                 Some(format!("joining the primary {holder}"))
+            }
+            View::Other { holder, in_sync, .. }
+                if holder.is_empty() && in_sync.iter().any(|name| self.is_peer(name)) =>
+            {
+                Some("waiting for the next primary".to_owned())
             }
             View::Unknown if waited < CALL_PATIENCE => Some("looking for the primary".to_owned()),
             View::Other { .. } | View::Unknown | View::Mine => None,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::message::{Applied, Apply, CacheChange, Member};
+use super::message::{Applied, Apply, CacheChange, Member, PageRules};
 use crate::cache::CacheKey;
 use crate::hits_until::HitsUntil;
 
@@ -29,6 +29,18 @@ pub(crate) trait Caches: Send + Sync + 'static {
     /// Passes the entry of a key to `tell`, if there still is one. This happens in the critical section of the key, so that
     /// replicas are sent the entry before anything that is decided about the key later.
     fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange));
+
+    /// Notes that the change is that of a write which may still take effect.
+    fn doubt(&self, change: &CacheChange, now: Instant);
+
+    /// Which writes end the pages of this node.
+    fn page_rules(&self) -> PageRules;
+
+    /// The keys of all pages.
+    fn page_keys(&self) -> Vec<CacheKey>;
+
+    /// The change that copies a page to a replica, if the page is still valid.
+    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange>;
 }
 
 /// This node's role, and until when it may serve hits as a replica.
@@ -51,6 +63,8 @@ struct PrimarySession {
     applied: u64,
     /// Whether the primary has answered the join.
     joined: bool,
+    /// Whether the primary has sent all its entries.
+    is_warm: bool,
     /// Until when an item from the primary may be older than a change that bypassed the primary.
     overtaken_until: Option<Instant>,
 }
@@ -107,8 +121,14 @@ impl Role {
         let mut session = self.session.lock();
         self.hits.end();
         let was_clean = self.clean.swap(false, Ordering::AcqRel);
-        *session =
-            Some(PrimarySession { id, primary, applied: 0, joined: false, overtaken_until: None });
+        *session = Some(PrimarySession {
+            id,
+            primary,
+            applied: 0,
+            joined: false,
+            is_warm: false,
+            overtaken_until: None,
+        });
         was_clean
     }
 
@@ -136,6 +156,28 @@ impl Role {
         let session = self.session.lock();
         let joined = session.as_ref().filter(|session| session.joined)?;
         Some((joined.id, joined.primary))
+    }
+
+    /// As [`Self::primary`], while this node has a lease and may store the primary's entries: see [`Self::overtaken`].
+    pub(crate) fn trusted_primary(&self, now: Instant) -> Option<(u64, usize)> {
+        let session = self.session.lock();
+        let session = session.as_ref().filter(|session| session.joined && self.may_hit(now))?;
+        session
+            .overtaken_until
+            .is_none_or(|until| now >= until)
+            .then_some((session.id, session.primary))
+    }
+
+    /// The session in force, while the primary's entries are still arriving.
+    pub(crate) fn cold_session(&self) -> Option<u64> {
+        let session = self.session.lock();
+        Some(session.as_ref().filter(|session| session.joined && !session.is_warm)?.id)
+    }
+
+    pub(crate) fn warmed(&self, id: u64) {
+        if let Some(session) = self.session.lock().as_mut().filter(|session| session.id == id) {
+            session.is_warm = true;
+        }
     }
 
     /// All nodes, as a primary has last named them. Empty once that list has expired.
@@ -196,6 +238,20 @@ mod tests {
         }
 
         fn tell(&self, _: &CacheKey, _: Instant, _: &dyn Fn(&CacheChange)) {}
+
+        fn doubt(&self, _: &CacheChange, _: Instant) {}
+
+        fn page_rules(&self) -> PageRules {
+            PageRules::default()
+        }
+
+        fn page_keys(&self) -> Vec<CacheKey> {
+            Vec::new()
+        }
+
+        fn page(&self, _: &CacheKey, _: Instant) -> Option<CacheChange> {
+            None
+        }
     }
 
     fn drop_of(key: u8) -> CacheChange {
@@ -252,7 +308,11 @@ mod tests {
         let store = CacheChange::Store { key: vec![1], item: None, age_millis: 0 };
         let sent = |first| Apply { session: 7, first, changes: vec![store.clone()] };
         role.begin_session(7, 0);
+        role.joined(7);
+        role.granted(7, now, OVERTAKEN_FOR * 2, Vec::new());
         role.overtaken(now);
+        assert_eq!(role.trusted_primary(now), None, "nor does it fill from the primary");
+        assert_eq!(role.trusted_primary(now + OVERTAKEN_FOR), Some((7, 0)));
         role.apply(&sent(1), &log, now);
         role.apply(&sent(2), &log, now + OVERTAKEN_FOR);
         assert_eq!(*log.0.lock(), [drop_of(1), store]);

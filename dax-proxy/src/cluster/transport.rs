@@ -44,7 +44,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Bytes, PeerError>>;
 
-    /// Sends a client's write to a peer.
+    /// Sends a client's write, or a fill, to a peer.
     fn forward(
         &self,
         peer: &Peer,
@@ -140,7 +140,8 @@ impl Transport for HttpTransport {
         request: Forward,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
-        let request = request.into_http(self.uri(peer, Forward::PATH));
+        let uri = self.uri(peer, request.purpose.path());
+        let request = request.into_http(uri);
         let client = self.forwards.clone();
         Box::pin(async move {
             match client.send(request, deadline).await {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::Cluster;
 use super::election::{ROUND, View};
 use super::forward::{Forward, ForwardError, Forwarded};
-use super::message::{CacheChange, Goodbye, Settle, Settled};
+use super::message::{CacheChange, Doubt, Goodbye, Settle, Settled};
 use super::peer::Peer;
 use super::transport::{PeerError, call};
 
@@ -121,6 +121,18 @@ impl Cluster {
                 return;
             }
         }
+    }
+
+    /// Tells all nodes that a write with these changes may still take effect. A node that does not hear it is not waited for.
+    pub(crate) async fn doubt(&self, changes: &[CacheChange]) {
+        let doubt = Doubt { changes: changes.to_vec() };
+        self.answer_doubt(&doubt);
+        self.ask_all(&doubt).await;
+    }
+
+    pub(super) fn answer_doubt(&self, doubt: &Doubt) {
+        let now = Instant::now();
+        doubt.changes.iter().for_each(|change| self.caches.doubt(change, now));
     }
 
     /// Waits until a write that the store has acknowledged is settled.

@@ -7,8 +7,8 @@ use clap::{Args, ValueEnum};
 use http::Uri;
 use stator_kit::memory::MemoryArgs;
 
-use super::{ConfigError, checked_upstream};
-use crate::run::{CacheOptions, CoherenceOptions};
+use super::{ConfigError, checked_upstream, table_name};
+use crate::run::{CacheOptions, CoherenceOptions, TableTtls};
 
 /// The flags that set the size and the consistency of the caches.
 #[derive(Args, Clone, Debug)]
@@ -27,6 +27,10 @@ pub struct CacheArgs {
     /// bring back the old item, for one TTL.
     #[arg(long, env = "STATOR_FILL_CONSISTENCY", default_value = "strong")]
     fill_consistency: FillConsistency,
+    /// Let a Query of a table or a local index see every write that was acknowledged through the cache. A miss then reads
+    /// strongly consistently, which doubles its cost. Set it on all nodes; sidecars follow them.
+    #[arg(long, env = "STATOR_FRESH_QUERIES", value_parser = BoolishValueParser::new())]
+    fresh_queries: bool,
 }
 
 /// How much the caches hold, and how long.
@@ -43,7 +47,13 @@ pub struct SizeArgs {
     /// Milliseconds that a page of Query or Scan is served; 0: pages are not cached (DAX: query-ttl-millis).
     #[arg(long, env = "STATOR_QUERY_TTL_MILLIS", default_value_t = 300_000)]
     query_ttl_millis: u64,
-    /// Maximum number of requests in flight; further requests get ThrottlingException.
+    /// Another --item-ttl-millis for single tables: TABLE=MILLIS, separated by commas.
+    #[arg(long, env = "STATOR_TABLE_ITEM_TTL_MILLIS", value_delimiter = ',', value_parser = table_ttl)]
+    table_item_ttl_millis: Vec<(String, u64)>,
+    /// Another --query-ttl-millis for single tables: TABLE=MILLIS, separated by commas.
+    #[arg(long, env = "STATOR_TABLE_QUERY_TTL_MILLIS", value_delimiter = ',', value_parser = table_ttl)]
+    table_query_ttl_millis: Vec<(String, u64)>,
+    /// Maximum number of requests that wait for the store; further ones get ThrottlingException. Hits do not count.
     #[arg(long, env = "STATOR_REQUESTS_MAX", default_value_t = 1_024,
           value_parser = clap::value_parser!(u32).range(1..=65_536))]
     requests_max: u32,
@@ -75,24 +85,57 @@ impl CacheArgs {
         Ok(Some(CoherenceOptions { streams: streams.map(checked_upstream).transpose()? }))
     }
 
-    pub(super) fn options(self) -> CacheOptions {
-        let Self { size, coherent: _, streams_upstream: _, fill_consistency } = self;
-        size.options(fill_consistency == FillConsistency::Strong)
+    pub(super) fn options(self) -> Result<CacheOptions, ConfigError> {
+        let Self { size, coherent: _, streams_upstream: _, fill_consistency, fresh_queries } = self;
+        Ok(CacheOptions {
+            fresh_queries,
+            ..size.options(fill_consistency == FillConsistency::Strong)?
+        })
     }
 }
 
 impl SizeArgs {
-    pub(super) fn options(self, strong_fills: bool) -> CacheOptions {
-        let Self { cache_size_bytes, item_ttl_millis, query_ttl_millis, requests_max, memory } =
-            self;
-        let ttl = |millis| (millis != 0).then(|| Duration::from_millis(millis));
-        CacheOptions {
+    pub(super) fn options(self, strong_fills: bool) -> Result<CacheOptions, ConfigError> {
+        let Self {
+            cache_size_bytes,
+            item_ttl_millis,
+            query_ttl_millis,
+            table_item_ttl_millis,
+            table_query_ttl_millis,
+            requests_max,
+            memory,
+        } = self;
+        Ok(CacheOptions {
             size_bytes: cache_size_bytes,
             item_ttl: ttl(item_ttl_millis),
             query_ttl: ttl(query_ttl_millis),
+            item_ttls: by_table("--table-item-ttl-millis", table_item_ttl_millis)?,
+            query_ttls: by_table("--table-query-ttl-millis", table_query_ttl_millis)?,
+            fresh_queries: false,
             strong_fills,
             requests_max: usize::try_from(requests_max).unwrap_or(usize::MAX),
             request_memory_bytes: memory.request_memory_bytes,
+        })
+    }
+}
+
+fn ttl(millis: u64) -> Option<Duration> {
+    (millis != 0).then(|| Duration::from_millis(millis))
+}
+
+fn table_ttl(text: &str) -> Result<(String, u64), String> {
+    let parsed = text.split_once('=').and_then(|(name, millis)| {
+        Some((table_name(name.trim()).ok()?, millis.trim().parse().ok()?))
+    });
+    parsed.ok_or_else(|| "must be TABLE=MILLIS, with a table's name and a whole number".to_owned())
+}
+
+fn by_table(flag: &'static str, millis: Vec<(String, u64)>) -> Result<TableTtls, ConfigError> {
+    let mut ttls = TableTtls::new();
+    for (name, millis) in millis {
+        if ttls.insert(name.clone(), ttl(millis)).is_some() {
+            return Err(ConfigError::SameTable(flag, name));
         }
     }
+    Ok(ttls)
 }

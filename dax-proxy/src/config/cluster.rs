@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 
-use super::ConfigError;
+use super::{ConfigError, table_name};
 use crate::cluster::peer::Peer;
 use crate::run::{ClusterOptions, PrimaryOptions};
 
@@ -24,11 +24,15 @@ pub struct ClusterArgs {
     /// Address that this node advertises to clients. The default is the listen address.
     #[arg(long, env = "STATOR_ADVERTISE")]
     advertise: Option<IpAddr>,
-    /// Name of the Lease in the pod's namespace that the nodes use to elect a primary. Without it, the first peer is
-    /// always the primary. While that peer is unreachable, the others read from the store. They accept writes only if
-    /// they can confirm that it is not running.
+    /// Name of the lease that the nodes use to elect a primary: a Lease in the pod's namespace, or an item of --lease-table.
+    /// Without both flags, the first peer is always the primary. While that peer is unreachable, the others read from the
+    /// store. They accept writes only if they can confirm that it is not running.
     #[arg(long, env = "STATOR_LEASE")]
     lease: Option<String>,
+    /// Table of the store in which the nodes keep their lease, without Kubernetes. They create it if it is missing. Its item
+    /// is called `cache`, unless --lease names another.
+    #[arg(long, env = "STATOR_LEASE_TABLE", value_parser = table_name)]
+    lease_table: Option<String>,
     /// Directory with ca.crt, tls.crt and tls.key of the nodes, for mutual TLS between them. They are read again when they
     /// change.
     #[arg(long, env = "STATOR_PEER_TLS_DIR")]
@@ -46,9 +50,10 @@ impl ClusterArgs {
         listen: SocketAddr,
         insecure: bool,
     ) -> Result<Option<ClusterOptions>, ConfigError> {
-        let Self { peers, node_name, advertise, lease, peer_tls_dir, insecure_peers } = self;
+        let Self { peers, node_name, advertise, lease, lease_table, peer_tls_dir, insecure_peers } =
+            self;
         let Some(first) = peers.first().map(|peer| peer.name.clone()) else {
-            return match lease {
+            return match lease.or(lease_table) {
                 Some(_) => Err(ConfigError::UnusedLease),
                 None => Ok(None),
             };
@@ -76,9 +81,13 @@ impl ClusterArgs {
             name,
             peers,
             advertise,
-            primary: match lease {
-                Some(lease) => PrimaryOptions::Kubernetes(lease),
-                None => PrimaryOptions::Fixed(first),
+            primary: match (lease_table, lease) {
+                (Some(table), name) => PrimaryOptions::Table {
+                    table,
+                    name: name.unwrap_or_else(|| "cache".to_owned()),
+                },
+                (None, Some(lease)) => PrimaryOptions::Kubernetes(lease),
+                (None, None) => PrimaryOptions::Fixed(first),
             },
             tls_dir: peer_tls_dir,
         }))

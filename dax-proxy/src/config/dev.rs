@@ -10,15 +10,20 @@ use stator_audit::AuditArgs;
 use stator_kit::sigv4::{AccessKey, AccessKeyArgs};
 use stator_kit::telemetry::TelemetryArgs;
 
-use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstream, tls_options};
+use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, tls_options};
 use crate::run::{AccessOptions, Options};
 
 /// The flags of `dax-proxy dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// Endpoint of the store, http or https.
-    #[arg(long, env = "STATOR_UPSTREAM", default_value = "http://127.0.0.1:8000")]
-    upstream: Uri,
+    /// Endpoint of the store, http or https. With several, separated by commas, the cache moves to the next when one fails.
+    #[arg(
+        long,
+        env = "STATOR_UPSTREAM",
+        value_delimiter = ',',
+        default_value = "http://127.0.0.1:8000"
+    )]
+    upstream: Vec<Uri>,
     /// Where clients connect; a loopback address.
     #[arg(long, env = "STATOR_LISTEN", default_value = "127.0.0.1:8111")]
     listen: SocketAddr,
@@ -83,8 +88,10 @@ impl DevArgs {
                 return Err(ConfigError::NotLoopback(flag, address));
             }
         }
+        let (upstream, other_upstreams) = checked_upstreams(upstream)?;
         Ok(Options {
-            upstream: checked_upstream(upstream)?,
+            upstream,
+            other_upstreams,
             upstream_ca_file: tls.upstream_ca_file,
             // The store's own `dev` takes any key.
             upstream_key: key.access_key().unwrap_or_else(|| AccessKey::new("dev", "dev")).into(),
@@ -100,7 +107,7 @@ impl DevArgs {
             data_dir,
             audit: audit.options(),
             coherence: cache.coherence()?,
-            cache: cache.options(),
+            cache: cache.options()?,
         })
     }
 }

@@ -11,15 +11,15 @@ use stator_audit::AuditArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 
-use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstream, tls_options};
-use crate::run::{AccessOptions, Options};
+use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, tls_options};
+use crate::run::{AccessOptions, Options, UpstreamKey};
 
 /// The flags of `dax-proxy serve`.
 #[derive(Args, Debug)]
 pub struct ServeArgs {
-    /// Endpoint of the store, http or https.
-    #[arg(long, env = "STATOR_UPSTREAM")]
-    upstream: Uri,
+    /// Endpoint of the store, http or https. With several, separated by commas, the cache moves to the next when one fails.
+    #[arg(long, env = "STATOR_UPSTREAM", value_delimiter = ',', required = true)]
+    upstream: Vec<Uri>,
     /// Region of the store. Callers must sign for it.
     #[arg(long, env = "STATOR_REGION", default_value = "us-east-1", value_parser = NonEmptyStringValueParser::new())]
     region: String,
@@ -65,6 +65,10 @@ pub struct ServeArgs {
     cache: CacheArgs,
     #[command(flatten)]
     key: AccessKeyArgs,
+    /// Profile of the AWS CLI to sign with, if there is no access key. Without both, the node uses a web identity, the default
+    /// profile, or the role of its container.
+    #[arg(long, env = "AWS_PROFILE")]
+    profile: Option<String>,
     #[command(flatten)]
     audit: AuditArgs,
     #[command(flatten)]
@@ -94,16 +98,21 @@ impl ServeArgs {
             tls,
             cache,
             key,
+            profile,
             audit,
             telemetry: _,
         } = self;
         if account_id.len() != 12 || !account_id.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(ConfigError::AccountId(account_id));
         }
+        let (upstream, other_upstreams) = checked_upstreams(upstream)?;
         Ok(Options {
-            upstream: checked_upstream(upstream)?,
+            upstream,
+            other_upstreams,
             upstream_ca_file: tls.upstream_ca_file,
-            upstream_key: key.access_key().ok_or(ConfigError::NoKey)?.into(),
+            upstream_key: key
+                .access_key()
+                .map_or(UpstreamKey::Chain { profile }, UpstreamKey::Static),
             region: Some(region),
             account_id,
             access: AccessOptions::Signed { credentials_file },
@@ -115,7 +124,7 @@ impl ServeArgs {
             data_dir: Some(data_dir),
             audit: audit.options(),
             coherence: cache.coherence()?,
-            cache: cache.options(),
+            cache: cache.options()?,
         })
     }
 }

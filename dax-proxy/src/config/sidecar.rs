@@ -84,6 +84,7 @@ impl SidecarArgs {
         };
         Ok(Options {
             upstream: checked_upstream(cluster)?,
+            other_upstreams: Vec::new(),
             upstream_ca_file: cluster_ca_file,
             upstream_key,
             region,
@@ -99,7 +100,7 @@ impl SidecarArgs {
             audit: audit.options(),
             coherence: None,
             // Even to an eventually consistent read, the cluster answers nothing older than the last acknowledged write.
-            cache: size.options(false),
+            cache: size.options(false)?,
         })
     }
 }

@@ -8,7 +8,12 @@ fn options(arguments: &[&str]) -> Result<Options, ConfigError> {
         command.mut_args(|argument| argument.env(clap::builder::Resettable::Reset))
     });
     let matches = command.try_get_matches_from(arguments).unwrap();
-    Cli::from_arg_matches(&matches).unwrap().command.options()
+    command_of(Cli::from_arg_matches(&matches).unwrap()).options()
+}
+
+fn command_of(cli: Cli) -> Command {
+    let Action::Run(command) = cli.action else { panic!("{:?}", cli.action) };
+    command
 }
 
 #[test]
@@ -22,12 +27,12 @@ fn the_flags_are_consistent_and_each_has_a_variable() {
 }
 
 #[test]
-fn dev_stays_on_loopback_and_serve_needs_a_key() {
+fn dev_stays_on_loopback_and_serve_has_a_key_or_looks_for_one() {
     assert!(options(&["dax-proxy", "dev"]).is_ok());
     let kept = options(&["dax-proxy", "dev", "--data-dir", "d", "--peer-listen", "127.0.0.1:0"]);
     assert!(kept.unwrap().data_dir.is_some());
     let logged = ["dax-proxy", "dev", "--log-filter=debug"];
-    assert_eq!(Cli::parse_from(logged).command.telemetry().log_filter, "debug");
+    assert_eq!(command_of(Cli::parse_from(logged)).telemetry().log_filter, "debug");
     let open = options(&["dax-proxy", "dev", "--listen", "0.0.0.0:8111"]);
     assert!(matches!(open, Err(ConfigError::NotLoopback("--listen", _))));
     let serve = [
@@ -40,7 +45,7 @@ fn dev_stays_on_loopback_and_serve_needs_a_key() {
         "--data-dir",
         "d",
     ];
-    assert!(matches!(options(&serve), Err(ConfigError::NoKey)));
+    assert!(matches!(options(&serve).unwrap().upstream_key, crate::run::UpstreamKey::Chain { .. }));
     let with_key =
         [&serve[..], &["--aws-access-key-id", "a", "--aws-secret-access-key", "b"]].concat();
     assert!(options(&with_key).is_ok());
@@ -100,4 +105,31 @@ fn an_upstream_is_an_endpoint() {
         let result = options(&["dax-proxy", "dev", "--upstream", bad]);
         assert!(matches!(result, Err(ConfigError::Upstream(_))), "{bad}");
     }
+}
+
+#[test]
+fn queries_are_fresh_only_on_request_and_a_table_has_one_ttl() {
+    let cache =
+        |flags: &[&str]| options(&[&["dax-proxy", "dev"], flags].concat()).map(|all| all.cache);
+    assert!(!cache(&[]).unwrap().fresh_queries);
+    assert!(cache(&["--fresh-queries"]).unwrap().fresh_queries);
+    let ttls = cache(&["--table-item-ttl-millis=orders=5, users=0"]).unwrap().item_ttls;
+    let expected =
+        [("orders".to_owned(), Some(Duration::from_millis(5))), ("users".to_owned(), None)];
+    assert_eq!(ttls, expected.into());
+    let twice = cache(&["--table-query-ttl-millis=orders=5,orders=6"]);
+    assert!(matches!(twice, Err(ConfigError::SameTable(..))));
+    for bad in ["orders", "orders=5s", "=5", "arn:aws:dynamodb:a:1:table/orders=5"] {
+        assert!(
+            Cli::try_parse_from(["dax-proxy", "dev", "--table-item-ttl-millis", bad]).is_err(),
+            "{bad}"
+        );
+    }
+}
+
+#[test]
+fn several_upstreams_have_one_scheme() {
+    let with = |upstreams| options(&["dax-proxy", "dev", "--upstream", upstreams]);
+    assert_eq!(with("http://a:1,http://b:1").unwrap().other_upstreams, ["http://b:1"]);
+    assert!(matches!(with("https://a:1,http://b:1"), Err(ConfigError::MixedSchemes)));
 }

@@ -90,11 +90,6 @@ impl TablePeers for ChangePublisher {
         };
         self.sessions.publish(&change, now);
     }
-
-    fn entries_dropped(&self, table: TableId) {
-        // Replicas read the stream of the table themselves.
-        self.feed.publish(|| Invalidation::of_table(Some(table)), Instant::now());
-    }
 }
 
 fn key_schema(key: &[(String, String)]) -> Option<KeySchema> {

@@ -8,50 +8,102 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::answer::Failure;
-use crate::cache::{CacheKey, CachedItem, ItemCache, TableHandle, TableId, WriteOutcome};
-use crate::cluster::{CacheChange, Caches};
+use crate::cache::lifetimes::LATE_WRITES_WITHIN;
+use crate::cache::{
+    CacheKey, CachedItem, ItemCache, QueryCache, QueryPage, TableHandle, TableId, WriteOutcome,
+};
+use crate::cluster::{CacheChange, Caches, PageRules};
+use crate::message::{decode, encode};
 use crate::sidecar::{Feed, Image, Invalidation};
 use crate::upstream::Tables;
 
-/// Tables whose entries the primary has sent and that no client of this node has used yet.
-const UNUSED_TABLES_MAX: usize = 1_024;
+/// Tables whose entries the primary has sent, and whose handles are kept for that reason.
+const SENT_TABLES_MAX: usize = 1_024;
+/// A larger page is not copied to a replica, because a message has at most four times as much.
+const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 pub(crate) struct LocalCaches {
     items: Arc<ItemCache<Failure>>,
+    queries: Option<Arc<QueryCache<Failure>>>,
+    page_rules: PageRules,
     tables: Arc<Tables>,
     feed: Arc<Feed>,
-    /// Handles of tables that no client of this node has used yet. They keep the entries that the primary has sent, so that
-    /// the first client finds them.
-    unused_tables: Mutex<BTreeMap<TableId, TableHandle>>,
+    /// Handles of the tables whose entries the primary has sent. They keep those entries until a client of this node uses the
+    /// table.
+    sent_tables: Mutex<BTreeMap<TableId, TableHandle>>,
 }
 
 impl LocalCaches {
     pub(crate) fn new(
         items: Arc<ItemCache<Failure>>,
+        queries: Option<Arc<QueryCache<Failure>>>,
+        page_rules: PageRules,
         tables: Arc<Tables>,
         feed: Arc<Feed>,
     ) -> Self {
-        Self { items, tables, feed, unused_tables: Mutex::default() }
+        Self { items, queries, page_rules, tables, feed, sent_tables: Mutex::default() }
     }
 
-    /// The handle of the table that an entry belongs to. `None`: there are too many unused tables.
+    /// The handle of the table that an entry belongs to. `None`: there are too many tables, and no client uses this one.
     fn table_of_entry(&self, id: TableId) -> Option<TableHandle> {
-        if let Some(table) = self.tables.handle(id) {
-            return Some(table);
+        let mut sent = self.sent_tables.lock();
+        if sent.len() >= SENT_TABLES_MAX {
+            return self.tables.handle(id);
         }
-        let mut unused = self.unused_tables.lock();
-        if unused.len() >= UNUSED_TABLES_MAX {
-            return None;
+        Some(sent.entry(id).or_insert_with(|| self.tables.make_handle(id)).clone())
+    }
+
+    fn store(&self, key: &[u8], value: Option<&[u8]>, age: Duration, now: Instant) {
+        let Some((table, key)) = CacheKey::from_bytes(key) else { return };
+        let Some(table) = self.table_of_entry(table) else {
+            return self.tell_sidecars(&key, now);
+        };
+        if key.is_page() {
+            let page = value.and_then(|value| decode::<(_, Vec<u8>)>(value).ok());
+            if let (Some(queries), Some((scope, body))) = (&self.queries, page) {
+                let page = QueryPage::new(body.into_boxed_slice().into());
+                queries.store_copy(&table, key, (page, scope, age), now);
+            }
+            return;
         }
-        let table = self.tables.make_handle(id);
-        Some(unused.entry(id).or_insert(table).clone())
+        let item = value.map_or(CachedItem::Absent, CachedItem::from_item_json);
+        match age.is_zero() {
+            true => self.items.start_write(&table, key).finish(WriteOutcome::Image(item), now),
+            false => self.items.store_copy(&table, key, item, age, now),
+        }
+    }
+
+    fn drop_key(&self, key: &[u8], now: Instant) {
+        // A replica that is overtaken turns every copy into a drop. A page that is not stored needs none.
+        let Some((id, key)) = CacheKey::from_bytes(key).filter(|(_, key)| !key.is_page()) else {
+            return;
+        };
+        if key.is_description() {
+            self.tables.describe_again(id);
+        }
+        match self.tables.handle(id) {
+            Some(table) => self.items.changed_elsewhere(&table, key, now),
+            None => self.tell_sidecars(&key, now),
+        }
     }
 
     /// This node holds nothing of the table, so its caches publish nothing. But a sidecar may have the item from another node.
-    fn tell_sidecars(&self, key: &[u8], now: Instant) {
-        let invalidation = || Invalidation::Key { key: key.to_vec(), image: Image::Unknown };
-        self.feed.publish(invalidation, now);
+    fn tell_sidecars(&self, key: &CacheKey, now: Instant) {
+        if !key.is_page() {
+            let invalidation =
+                || Invalidation::Key { key: key.as_bytes().to_vec(), image: Image::Unknown };
+            self.feed.publish(invalidation, now);
+        }
     }
+
+    fn handle_of(&self, key: &CacheKey) -> Option<TableHandle> {
+        self.tables.handle(TableId::from_bytes(*key.as_bytes().first_chunk()?))
+    }
+}
+
+/// The age of a copy is never 0, which would mark a write.
+fn age_millis(age: Duration) -> u64 {
+    u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1)
 }
 
 impl Caches for LocalCaches {
@@ -60,54 +112,56 @@ impl Caches for LocalCaches {
     }
 
     fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange)) {
-        let Some((table, _)) = CacheKey::from_bytes(key.as_bytes()) else {
-            return;
-        };
-        let Some(table) = self.tables.handle(table) else {
-            return;
-        };
+        let Some(table) = self.handle_of(key) else { return };
         self.items.tell_held(&table, key, now, |item, age| {
             tell(&CacheChange::Store {
                 key: key.as_bytes().to_vec(),
                 item: item.item_json().map(<[u8]>::to_vec),
-                age_millis: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+                age_millis: age_millis(age),
             });
         });
+    }
+
+    fn doubt(&self, change: &CacheChange, now: Instant) {
+        if let CacheChange::Drop { key } = change
+            && let Some((_, key)) = CacheKey::from_bytes(key)
+        {
+            self.items.doubt(&key, LATE_WRITES_WITHIN, now);
+        }
+    }
+
+    fn page_rules(&self) -> PageRules {
+        self.page_rules
+    }
+
+    fn page_keys(&self) -> Vec<CacheKey> {
+        self.queries.iter().flat_map(|queries| queries.keys()).collect()
+    }
+
+    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange> {
+        let (page, scope, age) = self.queries.as_ref()?.copy(&self.handle_of(key)?, key, now)?;
+        (page.body.len() <= PAGE_BYTES_MAX).then(|| CacheChange::Store {
+            key: key.as_bytes().to_vec(),
+            item: Some(encode(&(scope, page.body.as_ref()))),
+            age_millis: age_millis(age),
+        })
     }
 
     fn apply(&self, change: &CacheChange, now: Instant) {
         match change {
             CacheChange::Store { key, item, age_millis } => {
-                let entry = CacheKey::from_bytes(key);
-                let entry = entry.and_then(|(table, key)| Some((self.table_of_entry(table)?, key)));
-                let Some((table, key)) = entry else {
-                    return self.tell_sidecars(key, now);
-                };
-                let item = match item {
-                    Some(json) => CachedItem::from_item_json(json),
-                    None => CachedItem::Absent,
-                };
-                let age = Duration::from_millis(*age_millis);
-                let stored_at = now.checked_sub(age).unwrap_or(now);
-                self.items.start_write(&table, key).finish(WriteOutcome::Image(item), stored_at);
+                self.store(key, item.as_deref(), Duration::from_millis(*age_millis), now);
             }
-            CacheChange::Drop { key } => {
-                let entry = CacheKey::from_bytes(key);
-                let entry = entry.and_then(|(table, key)| Some((self.tables.handle(table)?, key)));
-                let Some((table, key)) = entry else {
-                    return self.tell_sidecars(key, now);
-                };
-                self.items.changed_elsewhere(&table, key, now);
-            }
+            CacheChange::Drop { key } => self.drop_key(key, now),
             CacheChange::DropTable { table } => {
                 let id = TableId::from_bytes(*table);
                 self.feed.publish(|| Invalidation::of_table(Some(id)), now);
                 self.tables.forget_id(id);
-                self.unused_tables.lock().remove(&id);
+                self.sent_tables.lock().remove(&id);
             }
             CacheChange::DropAll => {
                 self.tables.forget_all();
-                self.unused_tables.lock().clear();
+                self.sent_tables.lock().clear();
             }
         }
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::access::Sender;
 use crate::answer::{Answer, throttled};
 use crate::attribute_lists::ListRegistry;
-use crate::cluster::{Forward, PeerHandler, TableIdentity};
+use crate::cluster::{Forward, PeerHandler, Purpose, TableIdentity};
 use crate::native::AttributeList;
 use crate::operations::{Call, Proxy};
 use crate::upstream::TableError;
@@ -32,15 +32,17 @@ impl PeerHandler for PeerRequests {
         memory: Reservation,
     ) -> BoxFuture<'static, Option<Answer>> {
         let (proxy, permits) = (Arc::clone(&self.proxy), Arc::clone(&self.permits));
+        let received = Instant::now();
         Box::pin(async move {
             if !proxy.is_holder() {
                 return None;
             }
-            let Ok(_permit) = permits.try_acquire() else {
+            let is_write = request.purpose == Purpose::Write;
+            let Ok(_permit) = is_write.then(|| permits.try_acquire()).transpose() else {
                 proxy.metrics.throttled.inc();
                 return Some(throttled().into());
             };
-            if !proxy.cluster.as_ref()?.takes_forwarded().await {
+            if is_write && !proxy.cluster.as_ref()?.takes_forwarded().await {
                 return None;
             }
             let identity = request.principal.map_or(Identity::Unverified, |principal| {
@@ -64,8 +66,12 @@ impl PeerHandler for PeerRequests {
                 Ok(requester) => Sender::Client(requester),
                 Err(error) => return Some(not_verified(&error).into()),
             };
-            let call = Call { sender, operation: request.operation, body: request.body, memory };
-            Some(proxy.call_here(call).await)
+            let call =
+                Call { sender, operation: request.operation, body: request.body, memory, received };
+            match request.purpose {
+                Purpose::Write => Some(proxy.call_here(call).await),
+                Purpose::Fill => proxy.fill_for_replica(call).await,
+            }
         })
     }
 
@@ -80,6 +86,23 @@ impl PeerHandler for PeerRequests {
     fn find_list(&self, id: i64) -> BoxFuture<'static, Option<Vec<String>>> {
         let registry = Arc::clone(&self.lists);
         Box::pin(async move { registry.find(id).await.map(|names| names.to_vec()) })
+    }
+
+    fn streams(&self) -> Vec<String> {
+        self.proxy.stream_invalidation.iter().flat_map(|streams| streams.table_names()).collect()
+    }
+
+    fn covers(&self, stream_arn: String) -> BoxFuture<'static, bool> {
+        let proxy = Arc::clone(&self.proxy);
+        Box::pin(async move {
+            let (Some(streams), Some(cluster)) = (&proxy.stream_invalidation, &proxy.cluster)
+            else {
+                return false;
+            };
+            streams.read_to_end(&stream_arn).await
+                && cluster.sessions.carried_out().await
+                && cluster.is_primary()
+        })
     }
 
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity> {

@@ -7,19 +7,19 @@
 mod merge;
 mod request;
 
-use bytes::Bytes;
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
 
 use self::request::{BatchRequest, TablePart};
+use super::shared_fills::Fetch;
 use super::write::required;
 use super::{Call, Proxy, malformed};
 use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, Flight, joined};
-use crate::cache::{CachedItem, FillStart, FillTicket};
-use crate::upstream::{AnswerMemory, StoreAnswer};
+use crate::cache::{Age, CachedItem, FillStart, FillTicket};
+use crate::upstream::StoreAnswer;
 use crate::wire::{Members, ObjectWriter};
 
 /// How often a key is tried if the requests that fetch it go away. After this the key is answered as unprocessed.
@@ -58,10 +58,28 @@ impl Proxy {
             return Ok(self.pass(call).await);
         };
         self.look_up(&mut request, now);
-        let first_answer =
-            self.fill(&call.sender.filling(), &mut request, now, &call.memory).await?;
-        call.memory.reserve(merge::cost_bytes(&request)).await?;
-        merge::answer(&request, first_answer.as_ref())
+        let _place = (outcome(&request) != CacheOutcome::Hit).then(|| self.place()).transpose()?;
+        self.fill_and_answer(call, &mut request, now).await
+    }
+
+    /// Answers a replica's BatchGetItem from the cache and the store. `None`: the request cannot be read.
+    pub(super) async fn batch_for_replica(&self, call: &Call) -> Option<Result<Answer, Answer>> {
+        let members = Members::parse(&call.body).ok()?;
+        let by_table = Members::parse(members.get("RequestItems")?.as_bytes()).ok()?;
+        let now = Instant::now();
+        let mut request = BatchRequest::read(self, &members, &by_table, now).await.ok()??;
+        Some(self.fill_and_answer(call, &mut request, now).await)
+    }
+
+    async fn fill_and_answer(
+        &self,
+        call: &Call,
+        request: &mut BatchRequest<'_>,
+        now: Instant,
+    ) -> Result<Answer, Answer> {
+        let first_answer = self.fill(&call.sender.filling(), request, now, &call.memory).await?;
+        call.memory.reserve(merge::cost_bytes(request)).await?;
+        merge::answer(request, first_answer.as_ref())
     }
 
     /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
@@ -141,16 +159,24 @@ impl Proxy {
 
     fn look_up(&self, request: &mut BatchRequest<'_>, now: Instant) {
         for part in &mut request.cached {
+            let mut hits = 0;
             for key in &mut part.keys {
-                match self.items.lookup(&part.table.handle, key.cache_key.as_bytes(), now) {
-                    Some(item) => {
-                        self.metrics.item_hits.inc();
-                        key.state = KeyState::Hit(item);
-                    }
-                    None => {
-                        self.metrics.item_misses.inc();
-                    }
+                if let Some(item) =
+                    self.items.lookup(&part.table.handle, key.cache_key.as_bytes(), now)
+                {
+                    key.state = KeyState::Hit(item);
+                    hits += 1;
                 }
+            }
+            let (counters, misses) =
+                (&self.use_table(&part.table).counters, part.keys.len() as u64 - hits);
+            for (counter, count) in [
+                (&self.metrics.item_hits, hits),
+                (&counters.item_hits, hits),
+                (&self.metrics.item_misses, misses),
+                (&counters.item_misses, misses),
+            ] {
+                counter.inc_by(count);
             }
         }
     }
@@ -181,24 +207,26 @@ impl Proxy {
         };
         let may_store: Vec<bool> =
             request.cached.iter().map(|part| part.table.may_store()).collect();
-        self.metrics.fills.inc();
-        let (body, memory) = (Bytes::from(body), AnswerMemory::Read(memory));
-        let answered =
-            self.upstream.call_within(sender, Operation::BatchGetItem, body, memory).await;
+        let fetch = Fetch { sender, operation: Operation::BatchGetItem, memory };
+        let copied = Box::pin(self.fetch_from_primary(&fetch, || request.fill_for_primary(first)));
+        let (answered, age) = match copied.await {
+            Some(copied) => copied,
+            None => (self.fetch_from_store(&fetch, body.into()).await, Age::default()),
+        };
         let answered = match answered {
             Ok(answered) if answered.is_success() => answered,
             Ok(answered) => {
                 request.cached.iter().for_each(|part| self.note_error(part.name, &answered));
                 return Err(give_up(request, Failure::Refused(answered)));
             }
-            Err(error) => return Err(give_up(request, Failure::Upstream(error))),
+            Err(failure) => return Err(give_up(request, failure)),
         };
         let now = Instant::now();
         let read = Members::parse(&answered.body).ok().and_then(|members| {
             let responses = members.get("Responses").unwrap_or("{}");
             let unprocessed = members.get("UnprocessedKeys").unwrap_or("{}");
             for (part, may_store) in request.cached.iter_mut().zip(may_store) {
-                distribute(part, responses, unprocessed, may_store, now)?;
+                distribute(part, responses, unprocessed, may_store.then_some(age), now)?;
             }
             Some(())
         });
@@ -210,12 +238,12 @@ impl Proxy {
 }
 
 /// Gives the store's items of one table to the keys that wait for them. If a key is neither in the answer nor
-/// unprocessed, it has no item.
+/// unprocessed, it has no item. Without `stored_with`, nothing is stored.
 fn distribute(
     part: &mut TablePart<'_>,
     responses: &str,
     unprocessed: &str,
-    may_store: bool,
+    stored_with: Option<Age>,
     now: Instant,
 ) -> Option<()> {
     let mut items = request::items_by_key(part, responses)?;
@@ -229,9 +257,9 @@ fn distribute(
             }
             KeyState::Leads(ticket) => {
                 let item = items.remove(&key.cache_key).unwrap_or(CachedItem::Absent);
-                match may_store {
-                    true => ticket.finish(Ok(item.clone()), now),
-                    false => ticket.finish_without_storing(Ok(item.clone()), now),
+                match stored_with {
+                    Some(age) => ticket.aged(age).finish(Ok(item.clone()), now),
+                    None => ticket.finish_without_storing(Ok(item.clone()), now),
                 }
                 KeyState::Fetched(item)
             }

@@ -72,6 +72,7 @@ impl Proxy {
         let proxy = Arc::clone(self);
         self.run_to_end(
             "batch write",
+            call,
             proxy.send_batch(call.sender.clone(), body, call.memory.clone(), writes, tables),
         )
         .await
@@ -127,6 +128,7 @@ impl Proxy {
         // a batch that was throttled half-way may look the same.
         let outcome = match &failure {
             _ if failure.refuses_sender() => WriteOutcome::NotExecuted,
+            Failure::Refused(answered) if answered.surely_not_executed() => WriteOutcome::NoImage,
             Failure::Refused(_) => WriteOutcome::Unknown,
             Failure::Upstream(error) => outcome_of_silence(*error),
         };

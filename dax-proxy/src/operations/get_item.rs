@@ -1,16 +1,17 @@
 //! GetItem over HTTP: answered from the item cache. After a miss, one consistent read fetches the whole item.
 
-use bytes::Bytes;
 use stator_model::{KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::item_lookup::{Entry, Lookup};
 use super::projection::Projection;
-use super::{Call, Proxy, malformed, table_name};
+use super::shared_fills::{Fetch, fill_of_table};
+use super::{Call, Proxy, item_key, malformed, table_name};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, joined};
-use crate::cache::{CachedItem, FillStart};
-use crate::upstream::{AnswerMemory, StoreAnswer};
+use crate::cache::{Age, CachedItem, FillStart};
+use crate::cluster::Fill;
+use crate::upstream::StoreAnswer;
 use crate::wire::{CapacityMode, Members, ObjectWriter, ReadCapacity, item_json, parse_item};
 
 /// Members that the cache understands. The store answers a request with others.
@@ -48,16 +49,31 @@ impl Proxy {
         {
             Lookup::Hit(.., item) => shape.answer(&item, CacheOutcome::Hit),
             Lookup::Miss(entry) => {
+                let _place = self.place()?;
                 self.metrics.item_misses.inc();
+                self.use_table(&entry.table).counters.item_misses.inc();
                 let result = self.fill_item(&shape, &entry, call).await;
                 self.fetched(&shape, result, CacheOutcome::Miss)
             }
             Lookup::NoHits(entry) => {
-                let result = self.fetch_item(&shape, &entry, call).await;
+                let _place = self.place()?;
+                let (result, _) = self.fetch_item(&shape, &entry, call).await;
                 self.fetched(&shape, result, CacheOutcome::Bypass)
             }
             Lookup::Unclear => Ok(self.pass(call).await),
         }
+    }
+
+    /// Answers a replica's GetItem from the cache or the store. `None`: the request names no item.
+    pub(super) async fn get_item_for_replica(&self, call: &Call) -> Option<Result<Answer, Answer>> {
+        let members = Members::parse(&call.body).ok()?;
+        let table_name = table_name(&members).ok()?;
+        let shape = Shape::of(&members, &table_name)?;
+        let table = self.known_table(&table_name, Instant::now()).await.ok()?;
+        let primary_key = key_of(&members, &table.key_schema)?;
+        let entry = Entry { key: item_key(table.handle.id(), &primary_key), table, primary_key };
+        let result = self.fill_item(&shape, &entry, call).await;
+        Some(self.fetched(&shape, result, CacheOutcome::Miss))
     }
 
     /// Fetches an item and stores it, or waits for the request that already does.
@@ -79,13 +95,13 @@ impl Proxy {
                 }
                 FillStart::Lead(ticket) => {
                     let may_store = table.may_store();
-                    let result = self.fetch_item(shape, entry, call).await;
+                    let (result, age) = self.fetch_item(shape, entry, call).await;
                     if result.as_ref().is_err_and(Failure::refuses_sender) {
                         return result;
                     }
                     let now = Instant::now();
                     match may_store {
-                        true => ticket.finish(result.clone(), now),
+                        true => ticket.aged(age).finish(result.clone(), now),
                         false => ticket.finish_without_storing(result.clone(), now),
                     }
                     return result;
@@ -112,31 +128,39 @@ impl Proxy {
         }
     }
 
-    /// Reads the whole item from the store.
+    /// Reads the whole item from the primary or the store.
     async fn fetch_item(
         &self,
         shape: &Shape<'_>,
         entry: &Entry,
         call: &Call,
-    ) -> FillResult<Failure> {
-        self.metrics.fills.inc();
-        let key = entry.primary_key.to_item(&entry.table.key_schema);
-        let mut body = ObjectWriter::new();
-        body.text_member("TableName", shape.table_name);
-        body.member("Key", &item_json(&key));
-        if self.strong_fills {
-            body.member("ConsistentRead", b"true");
-        }
-        let (body, memory) = (Bytes::from(body.finish()), AnswerMemory::Read(&call.memory));
-        let answered = self
-            .upstream
-            .call_within(&call.sender.filling(), Operation::GetItem, body, memory)
-            .await;
-        let answered = answered.map_err(Failure::Upstream)?;
-        if !answered.is_success() {
-            return Err(Failure::Refused(answered));
-        }
-        item_of_answer(&answered, "Item")
+    ) -> (FillResult<Failure>, Age) {
+        let key = item_json(&entry.primary_key.to_item(&entry.table.key_schema));
+        let body = |is_strong| {
+            let mut body = ObjectWriter::new();
+            body.text_member("TableName", shape.table_name);
+            body.member("Key", &key);
+            if is_strong {
+                body.member("ConsistentRead", b"true");
+            }
+            body.finish()
+        };
+        let sender = call.sender.filling();
+        let fetch = Fetch { sender: &sender, operation: Operation::GetItem, memory: &call.memory };
+        let of_table = || fill_of_table(shape.table_name, &entry.table, [&entry.key]);
+        let fill = || Some(Fill { tables: vec![of_table()], body: body(false) });
+        let (answered, age) = match Box::pin(self.fetch_from_primary(&fetch, fill)).await {
+            Some(copied) => copied,
+            None => (
+                self.fetch_from_store(&fetch, body(self.strong_fills).into()).await,
+                Age::default(),
+            ),
+        };
+        let item = answered.and_then(|answered| match answered.is_success() {
+            true => item_of_answer(&answered, "Item"),
+            false => Err(Failure::Refused(answered)),
+        });
+        (item, age)
     }
 }
 

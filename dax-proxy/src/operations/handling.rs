@@ -20,7 +20,7 @@ pub(crate) enum Handling {
     UpdateItem,
     /// BatchWriteItem: written through, item by item.
     BatchWriteItem,
-    /// PartiQL: passed on. The cache drops the tables that it writes.
+    /// PartiQL: passed on. The cache drops the items that it writes.
     Statements,
     /// TransactGetItems: passed on, because it reads strongly. Nothing is served from the cache and nothing stored.
     TransactGetItems,
@@ -28,7 +28,7 @@ pub(crate) enum Handling {
     TransactWriteItems,
     /// Changes no item: passed on.
     Pass,
-    /// May change or replace a table: passed on. The cache drops the table.
+    /// May change or replace a table: passed on. The cache drops what the change concerns.
     PassAndDrop,
     /// Refused, because it may write items that the cache cannot name.
     Refuse,
@@ -63,7 +63,7 @@ impl Handling {
             | O::RestoreTableToPointInTime
             | O::UpdateGlobalTable
             | O::UpdateTable => Self::PassAndDrop,
-            // These change no item now. An item that a TTL deletes later stays cached until its entry ends, as in DAX.
+            // These change no item now. The cache learns of a new TTL attribute within a minute.
             O::CancelBulkOperation
             | O::CreateBackup
             | O::DeleteBackup

@@ -14,14 +14,17 @@ use super::*;
 use crate::access::State;
 use crate::cache::store::MokaStore;
 use crate::cache::{CachedItem, WriteOutcome};
-use crate::upstream::{OwnKey, UpstreamOptions};
+use crate::upstream::{Endpoints, OwnKey, UpstreamOptions};
 use crate::wire::item_json;
 
-fn proxy() -> Arc<Proxy> {
+fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
     let tasks = TaskOwner::new("test");
     let options = UpstreamOptions {
-        // Nothing listens there: a hit needs no store.
-        endpoint: "http://127.0.0.1:1".parse().unwrap(),
+        // It accepts connections and never answers: a hit needs no store.
+        endpoints: Arc::new(Endpoints::new(
+            format!("http://{}", store.local_addr().unwrap()).parse().unwrap(),
+            Vec::new(),
+        )),
         key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
         authorities: PathBuf::new(),
     };
@@ -41,8 +44,10 @@ fn proxy() -> Arc<Proxy> {
         policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),
         auditor: Auditor::off(),
         tasks,
-        writes: Arc::new(Semaphore::new(1)),
-        refreshes: Arc::new(Semaphore::new(1)),
+        settings: TableSettings::default(),
+        limits: Limits::new(1, false),
+        stalls: Arc::default(),
+        lease_table: None,
     })
 }
 
@@ -50,7 +55,8 @@ fn proxy() -> Arc<Proxy> {
 async fn a_hit_asks_nobody_and_its_cost_is_shown() {
     const KEYS: usize = 10_000;
     const ROUNDS: usize = 5;
-    let proxy = proxy();
+    let store = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = proxy(&store);
     let attribute = KeyAttribute { name: "pk".to_owned(), scalar_type: ScalarType::S };
     let schema = KeySchema { partition_key: attribute, sort_key: None };
     let table = proxy.tables.know("orders", TableId::from_text("orders"), schema, Instant::now());
@@ -80,6 +86,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
                 operation: Operation::GetItem,
                 body: body.clone(),
                 memory: budget.reservation(),
+                received: started,
             };
             let answer = proxy.call(call).await;
             assert_eq!(answer.outcome, CacheOutcome::Hit);

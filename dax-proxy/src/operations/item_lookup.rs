@@ -43,10 +43,7 @@ impl Proxy {
         read_key: impl FnOnce(&KeySchema) -> Option<PrimaryKey>,
     ) -> Result<Lookup, Answer> {
         let table = match self.tables.known(name, now) {
-            Some(table) => {
-                self.watch_stream(&table);
-                table
-            }
+            Some(table) => table,
             None => {
                 let Some(table) = Box::pin(self.table(name, now)).await? else {
                     return Ok(Lookup::Unclear);
@@ -56,6 +53,7 @@ impl Proxy {
                 table
             }
         };
+        let counters = &self.use_table(&table).counters;
         let Some(primary_key) = read_key(&table.key_schema) else {
             return Ok(Lookup::Unclear);
         };
@@ -75,6 +73,7 @@ impl Proxy {
         ) {
             Some(item) => {
                 self.metrics.item_hits.inc();
+                counters.item_hits.inc();
                 Ok(Lookup::Hit(table, primary_key, item))
             }
             None => Ok(Lookup::Miss(entry(table, primary_key))),

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use stator_access::{AS_COMPONENT, Identity};
 use stator_kit::access::Principal;
-use stator_model::ApiError;
+use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -14,7 +15,7 @@ use crate::access::Sender;
 use crate::answer::Answer;
 use crate::cache::CacheKey;
 use crate::cluster::peer::Peer;
-use crate::cluster::{CacheChange, Cluster, Forward, ForwardError, WriteTarget};
+use crate::cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, WriteTarget};
 use crate::upstream::Table;
 
 /// How long a write looks for a primary that takes it. A promotion takes less than three seconds.
@@ -43,7 +44,7 @@ impl Proxy {
                     return self.call_here(call).await;
                 }
                 Some(WriteTarget::Primary(primary)) => {
-                    match self.forward(Arc::clone(cluster), primary.clone(), call.clone()).await {
+                    match self.forward(Arc::clone(cluster), primary.clone(), &call).await {
                         Ok(Ok(answer)) | Err(answer) => return answer,
                         Ok(Err(why)) => cluster.look_again(primary, why).await,
                     }
@@ -62,15 +63,17 @@ impl Proxy {
         self: &Arc<Self>,
         cluster: Arc<Cluster>,
         primary: Peer,
-        call: Call,
+        call: &Call,
     ) -> Result<Result<Answer, ForwardError>, Answer> {
-        let proxy = Arc::clone(self);
-        let request = self.to_forward(&call)?;
-        self.run_to_end("forwarded write", async move {
+        let (proxy, sent) = (Arc::clone(self), call.clone());
+        let request =
+            self.to_forward(Purpose::Write, &call.sender, call.operation, call.body.clone())?;
+        self.run_to_end("forwarded write", call, async move {
             match cluster.forward(&primary, request).await {
                 Ok(answer) => Ok(answer.into()),
                 Err(ForwardError::Lost) => {
-                    let changes = proxy.changes_of_unknown_write(&call).await;
+                    let changes = proxy.changes_of_unknown_write(&sent).await;
+                    cluster.doubt(&changes).await;
                     if !cluster.settle(None, &changes).await {
                         debug!("a write's outcome is unknown, and not all nodes could invalidate its items");
                     }
@@ -82,8 +85,14 @@ impl Proxy {
         .await
     }
 
-    fn to_forward(&self, call: &Call) -> Result<Forward, ApiError> {
-        let (caller, identity) = match &call.sender {
+    pub(super) fn to_forward(
+        &self,
+        purpose: Purpose,
+        sender: &Sender,
+        operation: Operation,
+        body: Bytes,
+    ) -> Result<Forward, ApiError> {
+        let (caller, identity) = match sender {
             Sender::Client(requester) => (requester.to_header(), &requester.identity),
             Sender::Itself => (AS_COMPONENT, &Identity::Unverified),
             Sender::Pod { .. } => return Err(ApiError::internal("A sidecar has no primary.")),
@@ -94,12 +103,7 @@ impl Proxy {
             Identity::Administrator(principal) => Some(Principal::clone(principal)),
             Identity::Unverified => Some(Principal::anonymous()),
         };
-        Ok(Forward {
-            principal,
-            caller: Some(caller),
-            operation: call.operation,
-            body: call.body.clone(),
-        })
+        Ok(Forward { principal, caller: Some(caller), purpose, operation, body })
     }
 
     /// Whether this node is the primary of its cluster, even a paused one.

@@ -1,16 +1,31 @@
 //! Query and Scan: answered from the query cache.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
-use stator_model::Operation;
+use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
+use super::page_plan::Source;
 use super::{Call, Proxy, malformed, table_name};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::joined;
-use crate::cache::{CacheKey, PageFillStart, QueryPage};
+use crate::cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
 use crate::metrics::Pages;
-use crate::upstream::AnswerMemory;
+use crate::upstream::{AnswerMemory, StoreAnswer, Table};
 use crate::wire::{CapacityMode, Members, ReadCapacity, normalised};
+
+/// A Query or Scan that the cache cannot answer from a stored page.
+struct Miss<'a> {
+    call: &'a Call,
+    members: &'a Members<'a>,
+    table_name: &'a str,
+    table: &'a Table,
+    capacity: CapacityMode,
+    /// Where its page is stored, and for how long. `None` if it is not.
+    entry: Option<(&'a Arc<QueryCache<Failure>>, &'a CacheKey, Duration)>,
+}
 
 impl Proxy {
     pub(super) async fn query(&self, call: &Call) -> Result<Answer, Answer> {
@@ -20,16 +35,14 @@ impl Proxy {
 
         let capacity = members.text("ReturnConsumedCapacity").ok();
         let capacity = capacity.and_then(|text| CapacityMode::from_text(text.as_deref()));
-        let (Some(queries), Some(capacity), Ok(false)) =
-            (&self.queries, capacity, members.is_true("ConsistentRead"))
-        else {
+        let (Some(capacity), Ok(false)) = (capacity, members.is_true("ConsistentRead")) else {
             return Ok(self.pass(call).await);
         };
-        if !self.admits(call, &[&table_name], members.get("IndexName")).await {
-            return Ok(self.pass(call).await);
-        }
+        let is_admitted = self.admits(call, &[&table_name], members.get("IndexName")).await;
         let now = Instant::now();
-        if !self.may_hit(now) {
+        let queries = self.queries.as_ref().filter(|_| is_admitted && self.may_hit(now));
+        // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
+        if queries.is_none() && !self.settings.fresh_queries {
             return Ok(self.pass(call).await);
         }
         let Some(table) = self.table(&table_name, now).await? else {
@@ -39,55 +52,97 @@ impl Proxy {
         let key = CacheKey::new(table.handle.id(), |out| {
             readable = normalised(call.operation, &members, out);
         });
-        if readable.is_none() {
-            return Ok(self.pass(call).await);
+        let in_use = self.use_table(&table);
+        let entry =
+            readable.and(queries).zip(in_use.query_ttl).map(|(queries, ttl)| (queries, &key, ttl));
+        if let Some((queries, key, ttl)) = entry {
+            let pages = match call.operation {
+                Operation::Scan => Pages::Scan,
+                _ => Pages::Query,
+            };
+            if let Some(page) = queries.lookup(&table.handle, key.as_bytes(), ttl, now) {
+                self.metrics.page_hit(pages);
+                in_use.counters.page_hits.inc();
+                return Ok(answer(&page, capacity, &table_name, CacheOutcome::Hit));
+            }
+            self.metrics.page_miss(pages);
+            in_use.counters.page_misses.inc();
         }
-        let pages = match call.operation {
-            Operation::Scan => Pages::Scan,
-            _ => Pages::Query,
+        let _place = self.place()?;
+        let miss = Miss {
+            call,
+            members: &members,
+            table_name: &table_name,
+            table: &table,
+            capacity,
+            entry,
         };
-        if let Some(page) = queries.lookup(&table.handle, key.as_bytes(), now) {
-            self.metrics.page_hit(pages);
-            return Ok(answer(&page, capacity, &table_name, CacheOutcome::Hit));
-        }
-        self.metrics.page_miss(pages);
+        Box::pin(self.fill_page(&miss)).await
+    }
+
+    /// Fetches a page and stores it, or waits for the request that already does.
+    async fn fill_page(&self, miss: &Miss<'_>) -> Result<Answer, Answer> {
+        let Miss { call, members, table_name, table, capacity, entry } = *miss;
+        let (mode, index) = (self.page_mode(), members.text("IndexName").ok().flatten());
+        let mut plan = mode.plan(|| Source::of(call, table, index.as_deref()));
+        let mut has_refused_strong = false;
         loop {
-            let result = match queries.start_fill(&table.handle, &key, now) {
-                PageFillStart::Hit(page) => Ok(page),
-                PageFillStart::Join(flight) => match joined(flight).await {
-                    Some(result) => result,
+            let start = entry.map(|(queries, key, ttl)| {
+                queries.start_fill(&table.handle, key, plan.scope, ttl, Instant::now())
+            });
+            let ticket = match start {
+                None => None,
+                Some(PageFillStart::Lead(ticket)) => Some(ticket),
+                Some(PageFillStart::Hit(page)) => {
+                    return Ok(answer(&page, capacity, table_name, CacheOutcome::Miss));
+                }
+                Some(PageFillStart::Join(flight)) => match joined(flight).await {
+                    Some(page) => {
+                        return Ok(answer(&page?, capacity, table_name, CacheOutcome::Miss));
+                    }
                     None => continue,
                 },
-                PageFillStart::Lead(ticket) => {
-                    // The client's own request, which is an eventually consistent read.
-                    let (body, memory) = (call.body.clone(), AnswerMemory::Read(&call.memory));
-                    let answered =
-                        self.upstream.call_within(&call.sender, call.operation, body, memory).await;
-                    let result = match answered {
-                        Ok(answered) if answered.is_success() => match page_of(&answered.body) {
-                            Some(page) => {
-                                ticket.finish(Ok(page), Instant::now());
-                                return Ok(Answer::passed(answered, CacheOutcome::Miss));
-                            }
-                            None => Err(Failure::unreadable()),
-                        },
-                        Ok(answered) if answered.refuses_sender() => {
-                            return Err(Failure::Refused(answered).into());
-                        }
-                        Ok(answered) => {
-                            self.note_error(&table_name, &answered);
-                            Err(Failure::Refused(answered))
-                        }
-                        Err(error) => Err(Failure::Upstream(error)),
-                    };
-                    ticket.finish(result.clone(), Instant::now());
-                    result
+            };
+            let answered = self.read_page(miss, plan.is_strong).await;
+            match (&answered, &index) {
+                (Err(failure), _) if failure.refuses_sender() => {
+                    return Err(failure.clone().into());
                 }
+                // A global index refuses consistent reads. If the request has another mistake, the next answer says so.
+                (Err(Failure::Refused(refusal)), Some(_))
+                    if plan.is_strong && refusal.is_error(ErrorCode::ValidationException) =>
+                {
+                    (plan, has_refused_strong) = (mode.plan(|| Source::GlobalIndex), true);
+                    continue;
+                }
+                (Ok(_), Some(index)) if has_refused_strong => table.handle.note_global(index),
+                _ => {}
+            }
+            let Some(ticket) = ticket else {
+                return Ok(Answer::passed(answered?, CacheOutcome::Bypass));
             };
-            return match result {
-                Ok(page) => Ok(answer(&page, capacity, &table_name, CacheOutcome::Miss)),
-                Err(failure) => Err(failure.into()),
-            };
+            let page = answered
+                .clone()
+                .and_then(|answered| page_of(&answered.body).ok_or_else(Failure::unreadable));
+            ticket.finish(page.clone(), Instant::now());
+            return Ok(Answer::passed(page.and(answered)?, CacheOutcome::Miss));
+        }
+    }
+
+    /// Sends the client's own request, which is eventually consistent unless `is_strong` is set.
+    async fn read_page(&self, miss: &Miss<'_>, is_strong: bool) -> Result<StoreAnswer, Failure> {
+        let Call { sender, operation, body, memory, .. } = miss.call;
+        let body = match is_strong {
+            true => miss.members.with(&[("ConsistentRead", Some(b"true"))]).into(),
+            false => body.clone(),
+        };
+        let answered =
+            self.upstream.call_within(sender, *operation, body, AnswerMemory::Read(memory));
+        let answered = answered.await.map_err(Failure::Upstream)?;
+        self.note_error(miss.table_name, &answered);
+        match answered.is_success() {
+            true => Ok(answered),
+            false => Err(Failure::Refused(answered)),
         }
     }
 }

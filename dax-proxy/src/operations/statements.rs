@@ -1,7 +1,7 @@
-//! PartiQL: all statements are passed on. The cache drops the tables that they write.
+//! PartiQL: all statements are passed on. The cache drops the items that they write.
 //!
-//! The proxy reads a statement only to learn which tables it writes. If it cannot, it passes the statement on all the
-//! same, because the store says what is wrong. If the store does not refuse it, the cache drops everything.
+//! The proxy reads a statement only to learn what it writes. If it cannot, it passes the statement on all the same, because the
+//! store says what is wrong. If the store does not refuse it, the cache drops the table, or everything if that is unclear too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,14 +12,16 @@ use stator_model::operations::{
 };
 use stator_model::partiql::Statement;
 use stator_model::{ApiError, AttributeValue, Operation};
+use tokio::time::Instant;
 
+use super::keyed_writes::{PartOutcome, Target};
 use super::tables_written::TablesWritten;
 use super::{Call, Proxy};
 use crate::answer::Answer;
-use crate::upstream::AnswerMemory;
+use crate::upstream::{AnswerMemory, StoreAnswer};
 
 impl Proxy {
-    /// Sends statements, and drops the tables that they write.
+    /// Sends statements, and drops what they write.
     pub(super) async fn statements(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
         let statements = statements(call)?;
         for statement in statements.iter().flatten() {
@@ -27,9 +29,41 @@ impl Proxy {
         }
         match written(&statements) {
             None => Ok(self.pass_within(call, AnswerMemory::Read(&call.memory)).await),
-            Some(written) => self.pass_and_drop(call, written, false).await,
+            Some(written) => match self.targets(&statements).await {
+                Some(targets) => self.write_targets(call, targets).await,
+                None => self.pass_and_drop(call, written, false).await,
+            },
         }
     }
+
+    /// The items that a request of statements writes or checks; `None` unless all of them are known.
+    pub(super) async fn targets_of(&self, call: &Call) -> Option<Vec<Target>> {
+        self.targets(&statements(call).ok()?).await
+    }
+
+    async fn targets(&self, statements: &[Option<Statement>]) -> Option<Vec<Target>> {
+        let mut targets = Vec::new();
+        for (position, statement) in statements.iter().enumerate() {
+            let statement = statement.as_ref()?;
+            if statement.is_read() {
+                continue;
+            }
+            let table = self.known_table(statement.table(), Instant::now()).await.ok()?;
+            targets.push(Target {
+                table_name: statement.table().to_owned(),
+                item: Some(statement.target(&table.key_schema)?),
+                table,
+                position,
+                only_checks: matches!(statement, Statement::Exists(_)),
+            });
+        }
+        Some(targets)
+    }
+}
+
+/// Whether the request writes nothing, so that any node may pass it on.
+pub(super) fn only_read(call: &Call) -> bool {
+    tables_of(call).is_none()
 }
 
 /// The statements of the request; `None` for those that cannot be read.
@@ -59,11 +93,20 @@ pub(super) fn tables_of(call: &Call) -> Option<TablesWritten> {
 }
 
 /// As [`tables_of`], without the statements of a batch that the store has refused in `answer`.
-pub(super) fn tables_executed(call: &Call, answer: &[u8]) -> Option<TablesWritten> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Batch {
+pub(super) fn tables_executed(call: &Call, answer: &StoreAnswer) -> Option<TablesWritten> {
+    let mut outcomes = outcomes(answer).into_iter();
+    let mut statements = statements(call).ok()?;
+    statements.retain(|_| outcomes.next() != Some(PartOutcome::Refused));
+    written(&statements)
+}
+
+/// The outcome of each statement of a batch or of a cancelled transaction. Empty if the answer names none.
+pub(super) fn outcomes(answer: &StoreAnswer) -> Vec<PartOutcome> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct Parts {
         responses: Vec<Response>,
+        cancellation_reasons: Vec<Refusal>,
     }
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -75,14 +118,22 @@ pub(super) fn tables_executed(call: &Call, answer: &[u8]) -> Option<TablesWritte
     struct Refusal {
         code: String,
     }
-    let mut responses =
-        serde_json::from_slice::<Batch>(answer).into_iter().flat_map(|batch| batch.responses);
-    let mut statements = statements(call).ok()?;
-    statements.retain(|_| {
-        let refusal = responses.next().and_then(|response| response.error);
-        !refusal.is_some_and(|refusal| matches!(&*refusal.code, "AccessDenied" | "ValidationError"))
-    });
-    written(&statements)
+    let of_refusal = |refusal: Refusal, otherwise| match &*refusal.code {
+        "ConditionalCheckFailed" | "DuplicateItem" => PartOutcome::FailedCondition,
+        "AccessDenied" | "ValidationError" => PartOutcome::Refused,
+        _ => otherwise,
+    };
+    let parts: Parts = serde_json::from_slice(&answer.body).unwrap_or_default();
+    if answer.surely_not_executed() {
+        let reasons = parts.cancellation_reasons.into_iter();
+        return reasons.map(|reason| of_refusal(reason, PartOutcome::Refused)).collect();
+    }
+    let errors = parts.responses.into_iter().map(|response| response.error);
+    errors
+        .map(|error| {
+            error.map_or(PartOutcome::Executed, |error| of_refusal(error, PartOutcome::Unknown))
+        })
+        .collect()
 }
 
 fn written(statements: &[Option<Statement>]) -> Option<TablesWritten> {

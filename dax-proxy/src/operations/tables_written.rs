@@ -1,4 +1,4 @@
-//! Requests that may change any item of a table: table operations, and writes in PartiQL.
+//! Requests that may change any item of a table: table operations, and PartiQL writes whose keys are unclear.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,13 +6,30 @@ use std::sync::Arc;
 use stator_model::Operation;
 use tokio::time::Instant;
 
+use super::keyed_writes::Target;
 use super::write::is_refused;
-use super::{Call, Proxy, statements};
+use super::{Call, Proxy, malformed, record_table, statements};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::TableId;
 use crate::cluster::CacheChange;
 use crate::upstream::AnswerMemory;
 use crate::wire::Members;
+
+/// The members of an UpdateTable that change neither items nor pages.
+const SETTINGS: [&str; 9] = [
+    "TableName",
+    "AttributeDefinitions",
+    "BillingMode",
+    "DeletionProtectionEnabled",
+    "OnDemandThroughput",
+    "ProvisionedThroughput",
+    "SSESpecification",
+    "TableClass",
+    "WarmThroughput",
+];
+
+/// The members of an UpdateTable that change no item, but the indexes or the stream.
+const DESCRIPTIONS: [&str; 2] = ["GlobalSecondaryIndexUpdates", "StreamSpecification"];
 
 /// The tables that such a request may change.
 #[derive(PartialEq)]
@@ -24,11 +41,29 @@ pub(super) enum TablesWritten {
 }
 
 impl TablesWritten {
-    pub(super) fn of_operation(members: &Members<'_>) -> Self {
-        match members.text("TableName").ok().flatten() {
-            Some(name) => Self::Named(BTreeSet::from([name.into_owned()])),
+    pub(super) fn of_operation(operation: Operation, members: &Members<'_>) -> Self {
+        match table_of_operation(operation, members) {
+            Some(name) => Self::Named(BTreeSet::from([name])),
             None => Self::Any,
         }
+    }
+}
+
+/// The table that an operation creates, changes or deletes.
+pub(super) fn table_of_operation(operation: Operation, members: &Members<'_>) -> Option<String> {
+    let text = |members: &Members<'_>, name| Some(members.text(name).ok()??.into_owned());
+    match operation {
+        Operation::RestoreTableFromBackup | Operation::RestoreTableToPointInTime => {
+            text(members, "TargetTableName")
+        }
+        Operation::CreateGlobalTable | Operation::UpdateGlobalTable => {
+            text(members, "GlobalTableName")
+        }
+        Operation::ImportTable => {
+            let parameters = members.get("TableCreationParameters")?;
+            text(&Members::parse(parameters.as_bytes()).ok()?, "TableName")
+        }
+        _ => text(members, "TableName"),
     }
 }
 
@@ -47,6 +82,41 @@ enum Dropped {
 }
 
 impl Proxy {
+    pub(super) async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
+        let members = Members::parse(&call.body).map_err(malformed)?;
+        record_table(&members);
+        match self.targets_of_update(call.operation, &members).await {
+            Some(targets) => self.write_targets(call, targets).await,
+            None => {
+                self.pass_and_drop(
+                    call,
+                    TablesWritten::of_operation(call.operation, &members),
+                    true,
+                )
+                .await
+            }
+        }
+    }
+
+    /// What an UpdateTable changes, if it surely changes no item.
+    pub(super) async fn targets_of_update(
+        &self,
+        operation: Operation,
+        members: &Members<'_>,
+    ) -> Option<Vec<Target>> {
+        if operation != Operation::UpdateTable
+            || !members.are_among(&[&SETTINGS[..], &DESCRIPTIONS].concat())
+        {
+            return None;
+        }
+        if members.are_among(&SETTINGS) {
+            return Some(Vec::new());
+        }
+        let table_name = members.text("TableName").ok()??.into_owned();
+        let table = self.tables.get(&table_name, Instant::now()).await.ok()?;
+        Some(vec![Target { table_name, table, item: None, position: 0, only_checks: false }])
+    }
+
     /// Sends such a request, and drops its tables before the client is answered. If the store has surely refused it,
     /// nothing is dropped. With `alters` a name may stand for another table afterwards, so the proxy asks the store for
     /// it again.
@@ -59,8 +129,9 @@ impl Proxy {
         // This comes before the request is sent. A table that it deletes may be known only under another spelling of
         // its name.
         let mut before = self.held_of(&written).await;
-        let (proxy, call) = (Arc::clone(self), call.clone());
-        self.run_to_end("request on tables", async move {
+        let (proxy, sent) = (Arc::clone(self), call.clone());
+        self.run_to_end("request on tables", call, async move {
+            let call = sent;
             let memory = AnswerMemory::Write(&call.memory);
             let answered = proxy
                 .upstream
@@ -71,7 +142,7 @@ impl Proxy {
                 && call.operation == Operation::BatchExecuteStatement
                 && call.sender.has_issued_key()
             {
-                let Some(executed) = statements::tables_executed(&call, &answered.body) else {
+                let Some(executed) = statements::tables_executed(&call, answered) else {
                     return Answer::passed(answered.clone(), CacheOutcome::Bypass);
                 };
                 if executed != written {

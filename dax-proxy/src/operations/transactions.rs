@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stator_kit::memory::Reservation;
+use stator_model::error::CancellationCode;
 use stator_model::operations::{
     TransactGetItemsRequest, TransactWriteAction, TransactWriteItem, TransactWriteItemsRequest,
 };
@@ -14,6 +15,7 @@ use stator_model::{ApiError, KeySchema, PrimaryKey};
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::failed_conditions::FailedCondition;
 use super::write::outcome_of_silence;
 use super::{Call, Proxy, item_key};
 use crate::answer::{Answer, CacheOutcome};
@@ -68,7 +70,7 @@ impl Proxy {
         let body = request.to_json().into();
         let (proxy, operation) = (Arc::clone(self), call.operation);
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
-        self.run_to_end("transaction", async move {
+        self.run_to_end("transaction", call, async move {
             let fence = |item: &Written| {
                 let key = item_key(item.table.handle.id(), &item.primary_key);
                 proxy.items.start_write(&item.table.handle, key)
@@ -98,6 +100,7 @@ impl Proxy {
                     for item in &request.transact_items {
                         proxy.note_error(&item.table_name, &answered);
                     }
+                    proxy.note_cancellation(&request, &answered).await;
                     let answer = Answer::passed(answered, CacheOutcome::Bypass);
                     let answer = proxy.settled(tenure, &changes, answer).await;
                     // A sidecar may lack the right to read what its pod writes.
@@ -113,10 +116,31 @@ impl Proxy {
         .await
     }
 
+    /// Checks the entries of the items whose conditions have cancelled the transaction.
+    async fn note_cancellation(&self, request: &TransactWriteItemsRequest, answered: &StoreAnswer) {
+        if answered.is_success() {
+            return;
+        }
+        let refusal = ApiError::from_json_body(answered.status.as_u16(), &answered.body);
+        for (action, reason) in request.transact_items.iter().zip(refusal.cancellation_reasons) {
+            if reason.code == CancellationCode::ConditionalCheckFailed
+                && let Some(table) = self.tables.known(&action.table_name, Instant::now())
+                && let Ok(key) = key_of(&table.key_schema, action)
+            {
+                self.note_failed_condition(
+                    &table,
+                    &key,
+                    &FailedCondition::of_action(action, reason.item),
+                );
+            }
+        }
+        self.wait_for_replicas().await;
+    }
+
     /// Reads the items of a transaction for whoever asks next. Nobody waits for it. If too many transactions are being
     /// read, the next reader fetches the items.
     fn read_again(self: &Arc<Self>, request: Vec<u8>, memory: Reservation) {
-        let Ok(place) = Arc::clone(&self.refreshes).try_acquire_owned() else {
+        let Ok(place) = Arc::clone(&self.limits.refreshes).try_acquire_owned() else {
             return;
         };
         let proxy = Arc::clone(self);
@@ -153,12 +177,16 @@ fn written_key(
     schema: &KeySchema,
     item: &TransactWriteItem,
 ) -> Option<Result<PrimaryKey, ApiError>> {
+    let writes = !matches!(item.action, TransactWriteAction::ConditionCheck { .. });
+    writes.then(|| key_of(schema, item))
+}
+
+fn key_of(schema: &KeySchema, item: &TransactWriteItem) -> Result<PrimaryKey, ApiError> {
     match &item.action {
-        TransactWriteAction::ConditionCheck { .. } => None,
-        TransactWriteAction::Put { item } => Some(schema.key_of_item(item)),
-        TransactWriteAction::Update { key, .. } | TransactWriteAction::Delete { key } => {
-            Some(schema.key_from_map(key))
-        }
+        TransactWriteAction::Put { item } => schema.key_of_item(item),
+        TransactWriteAction::ConditionCheck { key }
+        | TransactWriteAction::Update { key, .. }
+        | TransactWriteAction::Delete { key } => schema.key_from_map(key),
     }
 }
 

@@ -9,6 +9,7 @@ use stator_model::{Item, Operation};
 use tokio::time::Instant;
 
 use super::handling::Handling;
+use super::keyed_writes::Target;
 use super::tables_written::TablesWritten;
 use super::{Call, Proxy, item_key, statements};
 use crate::cache::CacheKey;
@@ -19,9 +20,18 @@ impl Proxy {
     /// What all nodes must drop.
     pub(super) async fn changes_of_unknown_write(&self, call: &Call) -> Vec<CacheChange> {
         let tables = match Handling::of(call.operation) {
-            Handling::Statements => statements::tables_of(call),
+            Handling::Statements => match self.targets_of(call).await {
+                Some(targets) => return self.changes_of_targets(&targets),
+                None => statements::tables_of(call),
+            },
             Handling::PassAndDrop => {
-                Members::parse(&call.body).ok().map(|members| TablesWritten::of_operation(&members))
+                let Ok(members) = Members::parse(&call.body) else {
+                    return Vec::new();
+                };
+                match self.targets_of_update(call.operation, &members).await {
+                    Some(targets) => return self.changes_of_targets(&targets),
+                    None => Some(TablesWritten::of_operation(call.operation, &members)),
+                }
             }
             _ => {
                 // The primary does not send a request to the store that it cannot read.
@@ -38,6 +48,11 @@ impl Proxy {
             Some(tables) => self.changes_of_tables(&tables).await,
             None => Vec::new(),
         }
+    }
+
+    fn changes_of_targets(&self, targets: &[Target]) -> Vec<CacheChange> {
+        let written = targets.iter().filter(|target| !target.only_checks);
+        self.changes_of_keys(&written.map(Target::key).collect::<Vec<_>>())
     }
 
     /// The cache keys of the items; `None` if one of them cannot be found out.

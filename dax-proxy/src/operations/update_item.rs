@@ -59,16 +59,13 @@ impl Proxy {
             ),
         };
         let write = Write {
-            sender: call.sender.clone(),
-            operation: call.operation,
             table_name: table_name.into_owned(),
             table,
             primary_key,
             body: body.into(),
-            memory: call.memory.clone(),
             on_success,
         };
-        self.write(write).await
+        self.write(call, write).await
     }
 }
 

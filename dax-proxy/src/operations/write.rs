@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
-use stator_model::{ApiError, Operation, PrimaryKey};
+use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
 use tokio::time::Instant;
 
+use super::failed_conditions::FailedCondition;
 use super::{Call, Proxy, item_key, malformed, table_name};
-use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, throttled};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::cluster::CacheChange;
@@ -21,13 +20,10 @@ pub(super) type OnSuccess = Box<dyn FnOnce(StoreAnswer) -> (WriteOutcome, Answer
 
 /// A write of one key that is ready to be sent.
 pub(super) struct Write {
-    pub(super) sender: Sender,
-    pub(super) operation: Operation,
     pub(super) table_name: String,
     pub(super) table: Arc<Table>,
     pub(super) primary_key: PrimaryKey,
     pub(super) body: Bytes,
-    pub(super) memory: Reservation,
     pub(super) on_success: OnSuccess,
 }
 
@@ -52,13 +48,10 @@ impl Proxy {
         let json = item_json(&attributes);
         let body = members.with(&[(member, Some(&json))]).into();
         let write = Write {
-            sender: call.sender.clone(),
-            operation: call.operation,
             table_name: table_name.into_owned(),
             table,
             primary_key: primary_key.map_err(in_item_write)?,
             body,
-            memory: call.memory.clone(),
             on_success: Box::new(move |answered| {
                 let item = match puts {
                     true => CachedItem::from_item_json(&json),
@@ -67,31 +60,29 @@ impl Proxy {
                 (WriteOutcome::Image(item), Answer::passed(answered, CacheOutcome::Bypass))
             }),
         };
-        self.write(write).await
+        self.write(call, write).await
     }
 
     /// Sends a write behind its fence. The cache learns the outcome before the client is answered, and even if the
     /// client has left.
-    pub(super) async fn write(self: &Arc<Self>, write: Write) -> Result<Answer, Answer> {
-        let proxy = Arc::clone(self);
-        self.run_to_end("write", async move {
-            let Write {
-                sender,
-                operation,
-                table_name,
-                table,
-                primary_key,
-                body,
-                memory,
-                on_success,
-            } = write;
+    pub(super) async fn write(
+        self: &Arc<Self>,
+        call: &Call,
+        write: Write,
+    ) -> Result<Answer, Answer> {
+        let (proxy, operation) = (Arc::clone(self), call.operation);
+        let (sender, memory) = (call.sender.clone(), call.memory.clone());
+        self.run_to_end("write", call, async move {
+            let Write { table_name, table, primary_key, body, on_success } = write;
             let may_store = table.may_store();
             let key = item_key(table.handle.id(), &primary_key);
             let ticket = proxy.items.start_write(&table.handle, key);
             let answered = proxy
                 .upstream
-                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .call_within(&sender, operation, body.clone(), AnswerMemory::Write(&memory))
                 .await;
+            let failed =
+                answered.as_ref().ok().and_then(|answered| failed_condition(&body, answered));
             let (outcome, answer) = match answered {
                 Ok(answered) if answered.is_success() => on_success(answered),
                 Ok(answered) => {
@@ -112,20 +103,28 @@ impl Proxy {
             let tenure = proxy.tenure();
             ticket.finish(outcome, Instant::now());
             changes.extend(proxy.drop_successor(&table_name, &table));
+            if let Some(failed) = &failed {
+                proxy.note_failed_condition(&table, &primary_key, failed);
+            }
             drop(table);
+            if failed.is_some() {
+                proxy.wait_for_replicas().await;
+            }
             proxy.settled(tenure, &changes, answer).await
         })
         .await
     }
 
     /// Runs a write to its end in a task of its own, even if the client leaves. A write takes its place in
-    /// [`Proxy::writes`] until it has ended.
+    /// [`Proxy::limits`] until it has ended.
     pub(super) async fn run_to_end<T: Send + 'static>(
         &self,
         name: &'static str,
+        call: &Call,
         write: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Answer> {
-        let Ok(place) = Arc::clone(&self.writes).try_acquire_owned() else {
+        self.check_not_delayed(call.received)?;
+        let Ok(place) = Arc::clone(&self.limits.writes).try_acquire_owned() else {
             self.metrics.throttled.inc();
             return Err(throttled().into());
         };
@@ -147,7 +146,7 @@ impl Proxy {
     ) -> Result<Answer, Answer> {
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
-        self.run_to_end("write", async move {
+        self.run_to_end("write", call, async move {
             let answered = proxy
                 .upstream
                 .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
@@ -168,11 +167,18 @@ impl Proxy {
     }
 }
 
+fn failed_condition(request: &[u8], answered: &StoreAnswer) -> Option<FailedCondition> {
+    answered.is_error(ErrorCode::ConditionalCheckFailedException).then(|| {
+        let refusal = ApiError::from_json_body(answered.status.as_u16(), &answered.body);
+        FailedCondition::of_write(request, refusal.item)
+    })
+}
+
 /// Whether the store has surely not executed the write, by its answer or because nothing was sent.
 pub(super) fn is_refused(answered: &Result<StoreAnswer, UpstreamError>) -> bool {
     match answered {
         Ok(answered) => answered.surely_not_executed(),
-        Err(error) => matches!(error, UpstreamError::NotSent),
+        Err(error) => matches!(error, UpstreamError::NotSent | UpstreamError::Busy),
     }
 }
 
@@ -187,7 +193,7 @@ fn outcome_of_answer(answered: &StoreAnswer) -> WriteOutcome {
 /// What a missing answer says about the write.
 pub(super) fn outcome_of_silence(error: UpstreamError) -> WriteOutcome {
     match error {
-        UpstreamError::NotSent => WriteOutcome::NotExecuted,
+        UpstreamError::NotSent | UpstreamError::Busy => WriteOutcome::NotExecuted,
         UpstreamError::Lost | UpstreamError::NoMemory => WriteOutcome::Unknown,
     }
 }

@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
-
-use super::{Base, CacheOptions, CoherenceOptions, Options, UpstreamKey};
+use super::{Base, CacheOptions, CoherenceOptions, Options, PrimaryOptions, UpstreamKey};
 use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
 use crate::answer::Failure;
 use crate::cache::store::MokaStore;
 use crate::cache::{ItemCache, Observer, QueryCache};
-use crate::cluster::{Cluster, ReplicaSessions};
+use crate::cluster::{Cluster, PageRules, ReplicaSessions};
 use crate::metrics::{SidecarCollector, UsageCollector};
 use crate::node::ChangePublisher;
-use crate::operations::Proxy;
+use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::{Feed, FeedReader};
+use crate::stalls::Stalls;
 use crate::stream_invalidation::{StreamInvalidation, streams_endpoint};
-use crate::upstream::{OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError};
-
-/// Transactions whose items are read again at once, up to 100 items of 400 KB each.
-const REFRESHES_MAX: usize = 8;
+use crate::upstream::{
+    Endpoints, OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError,
+};
 
 /// The endpoints behind the caches.
 pub(super) struct Stores {
@@ -34,18 +32,25 @@ impl Stores {
         base: &mut Base,
     ) -> Result<Self, UpstreamStartError> {
         let upstream = UpstreamOptions {
-            endpoint: options.upstream.clone(),
+            endpoints: Arc::new(Endpoints::new(
+                options.upstream.clone(),
+                options.other_upstreams.clone(),
+            )),
             key: match &options.upstream_key {
                 UpstreamKey::Static(key) => OwnKey::fixed(key.clone(), region),
-                UpstreamKey::Role(_) => Arc::default(),
+                UpstreamKey::Chain { .. } | UpstreamKey::Role(_) => Arc::default(),
             },
             authorities: options.upstream_ca_file.clone(),
         };
         let streams = match &options.coherence {
             Some(CoherenceOptions { streams }) => {
                 let endpoint = streams.clone();
-                let endpoint = endpoint.unwrap_or_else(|| streams_endpoint(&upstream.endpoint));
-                let options = UpstreamOptions { endpoint, ..upstream.clone() };
+                let endpoint = endpoint.unwrap_or_else(|| streams_endpoint(&options.upstream));
+                let endpoints = match endpoint == options.upstream {
+                    true => Arc::clone(&upstream.endpoints),
+                    false => Arc::new(Endpoints::new(endpoint, Vec::new())),
+                };
+                let options = UpstreamOptions { endpoints, ..upstream.clone() };
                 let registry = base.registry.sub_registry_with_prefix("streams");
                 Some(Upstream::new(options, Arc::clone(&base.clock), registry, &base.tasks)?)
             }
@@ -59,7 +64,9 @@ impl Stores {
 
 pub(super) struct Caches {
     pub(super) items: Arc<ItemCache<Failure>>,
-    queries: Option<Arc<QueryCache<Failure>>>,
+    pub(super) queries: Option<Arc<QueryCache<Failure>>>,
+    pub(super) page_rules: PageRules,
+    lease_table: Option<String>,
     pub(super) tables: Arc<Tables>,
     pub(super) publisher: Arc<ChangePublisher>,
     pub(super) feed: Arc<Feed>,
@@ -102,7 +109,26 @@ impl Caches {
                 base.tasks.clone(),
             )
         });
-        Self { items, queries, tables, publisher, feed, feed_reader, stream_invalidation, store }
+        let page_rules = PageRules {
+            is_fresh: options.cache.fresh_queries,
+            is_coherent: stream_invalidation.is_some(),
+        };
+        let lease_table = match options.cluster.as_ref().map(|cluster| &cluster.primary) {
+            Some(PrimaryOptions::Table { table, .. }) => Some(table.clone()),
+            _ => None,
+        };
+        Self {
+            lease_table,
+            items,
+            queries,
+            page_rules,
+            tables,
+            publisher,
+            feed,
+            feed_reader,
+            stream_invalidation,
+            store,
+        }
     }
 
     /// Starts to poll the upstream for its policies, unless it surely shares none.
@@ -136,7 +162,7 @@ impl Caches {
         policies
     }
 
-    /// The operations over these caches.
+    /// Returns the operations over these caches, and starts their background tasks.
     pub(super) fn proxy(
         &self,
         options: &CacheOptions,
@@ -145,11 +171,13 @@ impl Caches {
         cluster: Option<Arc<Cluster>>,
         base: &Base,
     ) -> Arc<Proxy> {
-        // A node of a cluster executes the others' writes beside those of its own clients.
-        let writes_max = match &cluster {
-            Some(_) => options.requests_max * 2,
-            None => options.requests_max,
-        };
+        let stalls = Arc::<Stalls>::default();
+        base.spawn_until_stopped("stalls", Arc::clone(&stalls).watch(base.tasks.clone()));
+        if let (Some(streams), Some(cluster)) = (self.stream_invalidation.clone(), cluster.clone())
+        {
+            base.spawn_until_stopped("streams of the primary", streams.follow_primary(cluster));
+        }
+        let limits = Limits::new(options.requests_max, cluster.is_some());
         Arc::new(Proxy {
             upstream: Arc::clone(&self.store),
             tables: Arc::clone(&self.tables),
@@ -163,8 +191,15 @@ impl Caches {
             policies,
             auditor,
             tasks: base.tasks.clone(),
-            writes: Arc::new(Semaphore::new(writes_max)),
-            refreshes: Arc::new(Semaphore::new(REFRESHES_MAX)),
+            settings: TableSettings {
+                query_ttl: options.query_ttl,
+                item_ttls: options.item_ttls.clone(),
+                query_ttls: options.query_ttls.clone(),
+                fresh_queries: options.fresh_queries,
+            },
+            limits,
+            stalls,
+            lease_table: self.lease_table.clone(),
         })
     }
 
@@ -187,13 +222,13 @@ type ItemAndQueryCache = (Arc<ItemCache<Failure>>, Option<Arc<QueryCache<Failure
 
 /// The two caches have separate room: else a scan of a big table would empty the item cache.
 fn item_and_query_cache(options: &CacheOptions, observer: Arc<dyn Observer>) -> ItemAndQueryCache {
-    let page_bytes = if options.query_ttl.is_some() { options.size_bytes / 4 } else { 0 };
+    let has_pages = options.query_ttls.values().chain([&options.query_ttl]).any(Option::is_some);
+    let page_bytes = if has_pages { options.size_bytes / 4 } else { 0 };
     let items = ItemCache::observed(
         Box::new(MokaStore::new(options.size_bytes - page_bytes)),
         options.item_ttl,
         Some(observer),
     );
-    let queries =
-        options.query_ttl.map(|ttl| QueryCache::new(Box::new(MokaStore::new(page_bytes)), ttl));
+    let queries = has_pages.then(|| QueryCache::new(Box::new(MokaStore::new(page_bytes))));
     (items, queries)
 }

@@ -12,7 +12,7 @@ use super::caches::Caches;
 use super::ports::{Addresses, Ports};
 use super::{Base, ClusterOptions, FILES_INTERVAL, PrimaryOptions, StartError};
 use crate::cluster::election::Electorate;
-use crate::cluster::{self, Cluster, ClusterParts, HttpTransport, Member};
+use crate::cluster::{self, Cluster, ClusterParts, HttpTransport, Member, TableLease};
 use crate::metrics::ClusterCollector;
 use crate::node::{LocalCaches, PeerRequests};
 
@@ -70,6 +70,8 @@ impl ClusterNode {
             sessions: caches.publisher.sessions(),
             caches: Arc::new(LocalCaches::new(
                 Arc::clone(&caches.items),
+                caches.queries.clone(),
+                caches.page_rules,
                 Arc::clone(&caches.tables),
                 Arc::clone(&caches.feed),
             )),
@@ -91,6 +93,11 @@ impl ClusterNode {
         base.registry.register_collector(Box::new(ClusterCollector(Arc::downgrade(&cluster))));
         let electorate = match primary {
             PrimaryOptions::Fixed(name) => Electorate::Fixed(name),
+            PrimaryOptions::Table { table, name } => {
+                let (store, random) =
+                    (Arc::clone(&requests.proxy.upstream), Arc::clone(&base.random));
+                Electorate::Lease(Box::new(TableLease::new(store, table, name, random)))
+            }
             PrimaryOptions::Lease(store) => Electorate::Lease(store),
             #[cfg(feature = "kubernetes")]
             PrimaryOptions::Kubernetes(name) => {

@@ -52,7 +52,7 @@ impl Credentials {
         }
         let pod = matches!(options.access, AccessOptions::OwnKey).then(|| {
             let role = match &options.upstream_key {
-                UpstreamKey::Static(_) => None,
+                UpstreamKey::Static(_) | UpstreamKey::Chain { .. } => None,
                 UpstreamKey::Role(role) => Some(role.clone()),
             };
             let keys = PodKeys::new(Arc::clone(&proxy.upstream), role, region);

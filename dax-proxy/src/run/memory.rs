@@ -33,6 +33,7 @@ pub(super) fn divide(options: &mut CacheOptions, limit_bytes: Option<usize>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::run::TableTtls;
 
     /// Mebibytes of the caches and of the budget.
     fn divided(cache: u64, limit: Option<usize>) -> (u64, usize) {
@@ -40,6 +41,9 @@ mod tests {
             size_bytes: cache << 20,
             item_ttl: None,
             query_ttl: None,
+            item_ttls: TableTtls::new(),
+            query_ttls: TableTtls::new(),
+            fresh_queries: false,
             strong_fills: true,
             requests_max: 1,
             request_memory_bytes: None,

@@ -10,6 +10,7 @@ use stator_kit::sigv4::AccessKey;
 
 use crate::cluster::election::LeaseStore;
 use crate::cluster::peer::Peer;
+use crate::operations::TableTtls;
 use crate::sidecar::Role;
 
 /// All settings of a proxy, in any of its modes.
@@ -17,6 +18,8 @@ use crate::sidecar::Role;
 pub struct Options {
     /// The store: an endpoint of DynamoDB, or the cache cluster behind a sidecar.
     pub upstream: Uri,
+    /// Other endpoints of the same store. The proxy moves to the next when one fails.
+    pub other_upstreams: Vec<Uri>,
     /// PEM of the authorities that an https store is verified against.
     pub upstream_ca_file: PathBuf,
     /// Signs the requests to the store.
@@ -52,6 +55,11 @@ pub struct Options {
 pub enum UpstreamKey {
     /// One access key for the life of the process.
     Static(AccessKey),
+    /// The places where AWS tools look for a key or a role. The key is renewed before it expires.
+    Chain {
+        /// The profile to use instead of the default order.
+        profile: Option<String>,
+    },
     /// Only for a sidecar.
     Role(Role),
 }
@@ -102,13 +110,19 @@ pub struct CacheOptions {
     pub size_bytes: u64,
     /// `None`: items do not expire.
     pub item_ttl: Option<Duration>,
-    /// `None`: there is no query cache.
+    /// `None`: pages are not cached.
     pub query_ttl: Option<Duration>,
+    /// The tables with another `item_ttl`.
+    pub item_ttls: TableTtls,
+    /// The tables with another `query_ttl`.
+    pub query_ttls: TableTtls,
+    /// Whether a Query sees every write that was acknowledged through the cache. A sidecar follows its cluster instead.
+    pub fresh_queries: bool,
     /// Whether a missing item is read consistently.
     pub strong_fills: bool,
-    /// Requests in flight; the proxy refuses more.
+    /// Requests that wait for the store; the proxy refuses more.
     pub requests_max: usize,
-    /// The budget for their bytes. `None`: it follows the memory limit of the process.
+    /// The budget for the bytes of all requests in flight. `None`: it follows the memory limit of the process.
     pub request_memory_bytes: Option<usize>,
 }
 
@@ -133,6 +147,13 @@ pub struct ClusterOptions {
 pub enum PrimaryOptions {
     /// By the Lease of this name in the pod's namespace.
     Kubernetes(String),
+    /// By the item `name` in this table of the store.
+    Table {
+        /// The table, which the nodes create if it is missing.
+        table: String,
+        /// The partition key of the item.
+        name: String,
+    },
     /// By a lease that is kept elsewhere.
     Lease(Box<dyn LeaseStore>),
     /// It is always the node of this name.
@@ -143,6 +164,9 @@ impl std::fmt::Debug for PrimaryOptions {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Kubernetes(name) => formatter.debug_tuple("Kubernetes").field(name).finish(),
+            Self::Table { table, name } => {
+                formatter.debug_tuple("Table").field(table).field(name).finish()
+            }
             Self::Lease(_) => formatter.write_str("Lease"),
             Self::Fixed(name) => formatter.debug_tuple("Fixed").field(name).finish(),
         }

@@ -45,7 +45,7 @@ impl Dependencies {
     }
 }
 
-/// Waits while this node has not joined the holder of the lease.
+/// Waits while this node has not joined the holder of the lease, or lacks its entries.
 ///
 /// A node that cannot reach the primary refuses writes, so it must not get clients. And a rolling update must not stop the primary
 /// before the new node can take over. The wait is limited, so that a firewall between the nodes does not block the update.
@@ -53,7 +53,7 @@ async fn wait_for_session(cluster: &Cluster, readiness: &Readiness) {
     let since = Instant::now();
     while let Some(reason) = cluster.awaited(since.elapsed()) {
         if since.elapsed() >= SESSION_WAIT_MAX {
-            warn!(reason, "becoming ready without a session");
+            warn!(reason, "becoming ready without a session, or without all entries");
             return;
         }
         readiness.set_not_ready(reason);

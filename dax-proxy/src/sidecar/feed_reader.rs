@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::StatusCode;
@@ -9,8 +10,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 use super::message::{
-    Cursor, ENCRYPTED_HEADER, FEED_PATH, FeedAnswer, FeedRequest, Image, Invalidation,
-    SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
+    Cursor, ENCRYPTED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedAnswer, FeedRequest, Image,
+    Invalidation, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 use super::permits::Permits;
 use crate::answer::Failure;
@@ -45,6 +46,8 @@ const SETTLING_MAX: usize = 65_536;
 pub(crate) struct FeedReader {
     pub(crate) permits: Permits,
     hits: HitsUntil,
+    /// Whether the node that last answered has fresh queries.
+    fresh_queries: AtomicBool,
     upstream: Arc<Upstream>,
     items: Arc<ItemCache<Failure>>,
     tables: Arc<Tables>,
@@ -106,6 +109,7 @@ impl FeedReader {
         Self {
             permits: Permits::default(),
             hits: HitsUntil::never(Instant::now()),
+            fresh_queries: AtomicBool::new(false),
             upstream,
             items,
             tables,
@@ -115,6 +119,12 @@ impl FeedReader {
 
     pub(crate) fn may_hit(&self, now: Instant) -> bool {
         self.hits.allows(now)
+    }
+
+    /// Whether writes end this sidecar's pages. The setting changes only with the node's process, and the sidecar then drops
+    /// all its entries.
+    pub(crate) fn has_fresh_queries(&self) -> bool {
+        self.fresh_queries.load(Ordering::Acquire)
     }
 
     /// Asks for ever.
@@ -157,6 +167,8 @@ impl FeedReader {
                 if answer.headers().contains_key(ENCRYPTED_HEADER) {
                     self.upstream.encrypts.notify_one();
                 }
+                let is_fresh = answer.headers().contains_key(FRESH_QUERIES_HEADER);
+                self.fresh_queries.store(is_fresh, Ordering::Release);
                 let serving = told.serving;
                 self.heard(heard, told, snapshot, sent, now);
                 Outcome::Told { serving }
@@ -227,9 +239,10 @@ impl FeedReader {
                 let Some(table) = self.tables.handle(table) else {
                     return;
                 };
-                let held = self.items.lookup(&table, key.as_bytes(), now);
+                let held = self.items.held(&table, &key, now);
                 if held.is_some_and(|held| *image != Image::Unknown && Image::of(&held) == *image) {
-                    return;
+                    // A page may be older than the item.
+                    return table.end_pages_of(&key);
                 }
                 self.items.changed_elsewhere(&table, key, now);
             }

@@ -18,6 +18,9 @@ pub(crate) const FEED_PATH: &str = "/v1/follow";
 pub(crate) const SNAPSHOT_HEADER: HeaderName = HeaderName::from_static("x-stator-snapshot");
 /// In an answer of the feed, if the store encrypts at rest.
 pub(crate) const ENCRYPTED_HEADER: HeaderName = HeaderName::from_static("x-stator-encrypted");
+/// In an answer of the feed, if the node has fresh queries. The sidecar then has them, too.
+pub(crate) const FRESH_QUERIES_HEADER: HeaderName =
+    HeaderName::from_static("x-stator-fresh-queries");
 const QUESTION_HEADER: HeaderName = HeaderName::from_static("x-stator-question");
 
 /// With an issued key, the names of the sidecar's tables follow the [`FeedRequest`]. Other tables are reported only as a whole.
@@ -28,8 +31,10 @@ pub(crate) const TABLE_NAMES_BYTES_MAX: usize = 4_096;
 pub(crate) enum Question {
     /// On a read. The answer is a [`Permit`].
     Permit,
-    /// On DescribeTable. The answer has only id and key schema, and any right on the table is enough.
+    /// On DescribeTable. The answer has only id, key schema and TTL attribute, and any right on the table is enough.
     Schema,
+    /// On GetItem or DescribeTable, from `dax-proxy invalidate`. The node drops the item or the table.
+    Invalidate,
 }
 
 /// In JSON.
@@ -112,7 +117,9 @@ pub(crate) enum Image {
 impl Question {
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let text = headers.get(QUESTION_HEADER)?;
-        [Self::Permit, Self::Schema].into_iter().find(|question| text == question.as_str())
+        [Self::Permit, Self::Schema, Self::Invalidate]
+            .into_iter()
+            .find(|question| text == question.as_str())
     }
 
     pub(crate) fn insert_into(self, headers: &mut HeaderMap) {
@@ -123,6 +130,7 @@ impl Question {
         match self {
             Self::Permit => "permit",
             Self::Schema => "schema",
+            Self::Invalidate => "invalidate",
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::cache::store::MokaStore;
-use crate::cache::{CacheKey, WriteOutcome};
+use crate::cache::{CacheKey, CachedItem, WriteOutcome};
 use crate::upstream::Exchange;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_held_goes_when_the_stream_hangs() {
+async fn hits_pause_while_the_stream_hangs_and_resume_with_the_same_entries() {
     let world = World::new();
     world.table().await;
     sleep(Duration::from_secs(1)).await;
@@ -134,6 +134,9 @@ async fn what_is_held_goes_when_the_stream_hangs() {
     *world.store.mood.lock() = Mood::Hangs;
     sleep(Duration::from_secs(2)).await;
     assert!(!world.holds_it().await);
+    *world.store.mood.lock() = Mood::Answers;
+    sleep(Duration::from_secs(2)).await;
+    assert!(world.holds_it().await);
 }
 
 /// A name server, or a node that has just started, may fail to find a stream that exists.

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::answer::{StoreAnswer, read_answer};
+use super::endpoints::Endpoints;
 use super::exchange::{Exchange, RawConnection};
 use super::key::OwnKey;
 use super::metrics::UpstreamMetrics;
@@ -62,8 +63,8 @@ const CONNECTION_HEADERS: [HeaderName; 7] = [
 
 #[derive(Clone)]
 pub(crate) struct UpstreamOptions {
-    /// `http://host:port` or `https://host:port`.
-    pub(crate) endpoint: Uri,
+    /// Each is `http://host:port`, or each is `https://host:port`.
+    pub(crate) endpoints: Arc<Endpoints>,
     /// The proxy's own key.
     pub(crate) key: Arc<OwnKey>,
     /// PEM of the authorities that an https endpoint is verified against.
@@ -72,9 +73,9 @@ pub(crate) struct UpstreamOptions {
 
 /// The client of the store. It keeps connections open.
 pub(crate) struct Upstream {
-    endpoint: Uri,
+    endpoints: Arc<Endpoints>,
     client: Arc<dyn Exchange>,
-    /// The connections for a sidecar's questions. In the pool of the other requests, each question could reach another
+    /// The connections for polls and for the lease, which must not queue behind clients. In the pool of the other requests, each poll of a sidecar could reach another
     /// node of the cluster, and a node that has not answered the previous question must say that anything may have
     /// changed.
     questions: Arc<dyn Exchange>,
@@ -96,6 +97,8 @@ pub(crate) struct Upstream {
 pub(crate) enum UpstreamError {
     /// It was surely not sent.
     NotSent,
+    /// It was not sent, because too many such requests wait for the store.
+    Busy,
     /// It may have been executed.
     Lost,
     /// The store has answered a read, and the memory budget had no room for the answer.
@@ -124,6 +127,8 @@ pub(crate) enum FeedError {
 pub enum UpstreamStartError {
     #[error("cannot load the CA certificates for the store")]
     Tls(#[from] TlsError),
+    #[error("cannot get a key for the store: {0}")]
+    Key(String),
     #[error("the endpoint does not report its region; set --region")]
     Region,
 }
@@ -144,10 +149,10 @@ impl Upstream {
         registry: &mut Registry,
         tasks: &TaskOwner,
     ) -> Result<Self, UpstreamStartError> {
-        let UpstreamOptions { endpoint, key, authorities } = options;
-        let options = client_options(&endpoint, &authorities, tasks)?;
+        let UpstreamOptions { endpoints, key, authorities } = options;
+        let options = client_options(endpoints.current(), &authorities, tasks)?;
         Ok(Self {
-            endpoint,
+            endpoints,
             tls: options.tls.clone(),
             client: Arc::new(HttpClient::new(options.clone(), tasks)),
             questions: Arc::new(HttpClient::new(options, tasks)),
@@ -164,7 +169,7 @@ impl Upstream {
     #[cfg(test)]
     pub(crate) fn over(exchange: Arc<dyn Exchange>, clock: SharedClock) -> Self {
         Self {
-            endpoint: Uri::from_static("http://store"),
+            endpoints: Arc::new(Endpoints::new(Uri::from_static("http://store"), Vec::new())),
             client: Arc::clone(&exchange),
             questions: exchange,
             tls: None,
@@ -177,6 +182,10 @@ impl Upstream {
         }
     }
 
+    pub(crate) fn clock(&self) -> SharedClock {
+        Arc::clone(&self.clock)
+    }
+
     /// Sends one operation of a client, once.
     pub(crate) async fn call_within(
         &self,
@@ -185,9 +194,12 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut request = self.request(operation, body)?;
-        request.extensions_mut().insert(memory.intake());
-        let answer = self.send(self.signed_for(sender, request)?).await?;
+        let request = || {
+            let mut request = self.request(operation, body.clone())?;
+            request.extensions_mut().insert(memory.intake());
+            self.signed_for(sender, request)
+        };
+        let answer = self.send_to_any(self.client.as_ref(), DEADLINE, request).await?;
         // The store also verifies an issued key, which may have been revoked a moment ago.
         Ok(if sender.has_issued_key() { answer } else { answer.for_own_signature() })
     }
@@ -198,8 +210,23 @@ impl Upstream {
         operation: Operation,
         body: Bytes,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let request = self.signed_for(&Sender::Itself, self.request(operation, body)?)?;
-        self.send(request).await.map(StoreAnswer::for_own_signature)
+        let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
+        self.send_to_any(self.client.as_ref(), DEADLINE, request)
+            .await
+            .map(StoreAnswer::for_own_signature)
+    }
+
+    /// As [`Self::call_for_itself`], on connections that clients do not use, and with a timeout of its own.
+    pub(crate) async fn call_urgently(
+        &self,
+        operation: Operation,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
+        self.send_to_any(self.questions.as_ref(), timeout, request)
+            .await
+            .map(StoreAnswer::for_own_signature)
     }
 
     /// Asks a cache node about a read. Any other upstream executes the read instead.
@@ -233,7 +260,7 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut request = Request::post(self.endpoint.clone());
+        let mut request = Request::post(self.endpoints.current().clone());
         for name in ["content-type", "x-amz-target"] {
             request = request.header(name, original.get(name).ok_or(UpstreamError::NotSent)?);
         }
@@ -267,7 +294,7 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut uri = self.endpoint.clone().into_parts();
+        let mut uri = self.endpoints.current().clone().into_parts();
         uri.path_and_query = parts.uri.path_and_query().cloned();
         let uri = Uri::from_parts(uri).map_err(|_| UpstreamError::NotSent)?;
         let mut request = Request::new(body);
@@ -284,7 +311,7 @@ impl Upstream {
 
     /// Opens a connection for another protocol than HTTP.
     pub(crate) async fn dial(&self) -> Result<RawConnection, UpstreamError> {
-        match dial(self.endpoint.clone(), self.tls.as_ref(), DIAL_PATIENCE).await {
+        match dial(self.endpoints.current().clone(), self.tls.as_ref(), DIAL_PATIENCE).await {
             Ok(stream) => {
                 self.note_reachable(true, None);
                 Ok(Box::new(stream))
@@ -304,29 +331,61 @@ impl Upstream {
         question: Bytes,
         deadline: Instant,
     ) -> Result<Response<Bytes>, FeedError> {
-        let mut uri = self.endpoint.clone().into_parts();
+        let mut uri = self.endpoints.current().clone().into_parts();
         uri.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
         let uri = Uri::from_parts(uri).map_err(|_| FeedError::NoAnswer)?;
         let request = Request::post(uri).body(question);
         let request = request.map_err(|_| FeedError::NoAnswer)?;
         let key = self.key.current().ok_or(FeedError::NoAnswer)?;
         let request = self.signed(&key.signer, request).map_err(|_| FeedError::NoAnswer)?;
+        let uri = request.uri().clone();
         let answer = self.questions.exchange(request, deadline).await;
         match answer {
             Ok(answer) if answer.status() == StatusCode::OK => Ok(answer),
             Ok(answer) => Err(FeedError::Refused(answer.status())),
             Err(error) => {
                 debug!(%error, "the upstream did not answer a poll for changes");
+                self.endpoints.failed(&uri);
                 Err(FeedError::NoAnswer)
             }
         }
     }
 
-    async fn send(&self, mut request: Request<Bytes>) -> Result<StoreAnswer, UpstreamError> {
+    /// Sends the request that `build` makes for the current endpoint. If it was surely not sent, tries the other endpoints.
+    async fn send_to_any(
+        &self,
+        client: &dyn Exchange,
+        timeout: Duration,
+        build: impl Fn() -> Result<Request<Bytes>, UpstreamError>,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        let (deadline, mut others) = (Instant::now() + timeout, self.endpoints.len() - 1);
+        loop {
+            match self.send_over(client, build()?, deadline).await {
+                Err(UpstreamError::NotSent) if others > 0 && Instant::now() < deadline => {
+                    others -= 1
+                }
+                answered => return answered,
+            }
+        }
+    }
+
+    async fn send(&self, request: Request<Bytes>) -> Result<StoreAnswer, UpstreamError> {
+        self.send_over(self.client.as_ref(), request, Instant::now() + DEADLINE).await
+    }
+
+    async fn send_over(
+        &self,
+        client: &dyn Exchange,
+        mut request: Request<Bytes>,
+        deadline: Instant,
+    ) -> Result<StoreAnswer, UpstreamError> {
         trace::inject(request.headers_mut());
-        let started = Instant::now();
-        let response = self.client.exchange(request, started + DEADLINE).await;
+        let (started, uri) = (Instant::now(), request.uri().clone());
+        let response = client.exchange(request, deadline).await;
         self.metrics.seconds.observe(started.elapsed().as_secs_f64());
+        if response.as_ref().is_err_and(|error| !error.is_exhausted()) {
+            self.endpoints.failed(&uri);
+        }
         match response {
             Ok(response) => {
                 self.note_reachable(true, None);
@@ -378,7 +437,7 @@ impl Upstream {
         let target = HeaderValue::try_from(operation.target());
         Request::builder()
             .method(Method::POST)
-            .uri(self.endpoint.clone())
+            .uri(self.endpoints.current().clone())
             .header(TARGET, target.map_err(|_| UpstreamError::NotSent)?)
             .header(CONTENT_TYPE, AMZ_JSON)
             .header(ACCEPT_ENCODING, IDENTITY)
@@ -387,7 +446,7 @@ impl Upstream {
     }
 
     fn form_request(&self, form: Bytes) -> Result<Request<Bytes>, UpstreamError> {
-        let request = Request::post(self.endpoint.clone())
+        let request = Request::post(self.endpoints.current().clone())
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         request.body(form).map_err(|_| UpstreamError::NotSent)
     }
@@ -430,8 +489,8 @@ impl Upstream {
         let before = self.reachable.swap(reachable, Ordering::Relaxed);
         let error = error.map(ToString::to_string);
         match (before, reachable) {
-            (true, false) => warn!(upstream = %self.endpoint, error, "the store does not answer"),
-            (false, true) => info!(upstream = %self.endpoint, "the store answers again"),
+            (true, false) => warn!(error, "the store does not answer"),
+            (false, true) => info!("the store answers again"),
             (false, false) => debug!(error, "the store does not answer"),
             (true, true) => {}
         }

@@ -16,13 +16,14 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use stator_kit::task::TaskOwner;
 use stator_model::{ErrorCode, KeySchema, Operation};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 pub(crate) use self::describe::Described;
@@ -30,6 +31,7 @@ use super::answer::StoreAnswer;
 use super::client::{Upstream, UpstreamError};
 use crate::access::Sender;
 use crate::cache::{Generations, TableHandle, TableId};
+use crate::metrics::TableCounters;
 use crate::sidecar::Question;
 
 /// Age at which the proxy asks for a table again. Within this time it notices that another client has deleted and
@@ -50,12 +52,27 @@ const NAMES_MAX: usize = 32_768;
 /// How often the proxy asks for a table whose name is forgotten meanwhile. With the last answer nothing is stored.
 const DESCRIBE_ATTEMPTS: u32 = 3;
 
+/// Requests that wait for the description of a table. Hits of known tables are not among them.
+const WAITING_MAX: usize = 4_096;
+
+/// How the proxy caches a table that requests use.
+#[derive(Debug)]
+pub(crate) struct TableUse {
+    /// `None`: its pages are not cached.
+    pub(crate) query_ttl: Option<Duration>,
+    pub(crate) counters: TableCounters,
+}
+
 /// A table as a request uses it.
 #[derive(Debug)]
 pub(crate) struct Table {
     /// The caches know the table by this.
     pub(crate) handle: TableHandle,
+    /// The name, also if requests give the ARN.
+    pub(crate) name: String,
     pub(crate) key_schema: KeySchema,
+    /// Set by the first request.
+    pub(crate) in_use: OnceLock<TableUse>,
     /// The stream, if it is enabled.
     pub(crate) stream_arn: Option<String>,
     /// Whether [`crate::stream_invalidation`] has seen this table.
@@ -106,6 +123,7 @@ pub(crate) struct Tables {
     names: RwLock<BTreeMap<String, Arc<Slot>>>,
     /// `None` in some tests.
     peers: Option<Arc<dyn TablePeers>>,
+    waiting: Semaphore,
     tasks: TaskOwner,
 }
 
@@ -117,9 +135,6 @@ pub(crate) trait TablePeers: Send + Sync + 'static {
 
     /// The caches have dropped a table; `None`: every table.
     fn table_dropped(&self, table: Option<TableId>);
-
-    /// Only this node has dropped the table. The others find out for themselves that they must.
-    fn entries_dropped(&self, table: TableId);
 }
 
 /// What is known about one name.
@@ -159,6 +174,7 @@ impl Tables {
             generations: Generations::default(),
             names: RwLock::new(BTreeMap::new()),
             peers,
+            waiting: Semaphore::new(WAITING_MAX),
             tasks,
         })
     }
@@ -232,6 +248,11 @@ impl Tables {
     /// once a second, without making a request wait.
     pub(crate) fn doubt_id(&self, id: TableId) {
         self.drop_id(id);
+        self.describe_again(id);
+    }
+
+    /// Asks for the table again after its next use, without making a request wait. Its entries stay.
+    pub(crate) fn describe_again(&self, id: TableId) {
         for slot in self.slots() {
             if let Some(table) = &slot.state.lock().current
                 && table.handle.id() == id
@@ -270,19 +291,6 @@ impl Tables {
         }
     }
 
-    /// Drops all entries of the table on this node.
-    pub(crate) fn drop_entries(&self, table: &TableHandle) {
-        if let Some(peers) = &self.peers {
-            peers.entries_dropped(table.id());
-        }
-        self.generations.drop_table(table);
-    }
-
-    /// Drops all pages of the table.
-    pub(crate) fn drop_pages(&self, table: &TableHandle) {
-        self.generations.drop_pages(table);
-    }
-
     /// Makes a table known as if the store had described it.
     #[cfg(test)]
     pub(crate) fn know(
@@ -296,7 +304,7 @@ impl Tables {
         let mut state = slot.state.lock();
         let stream_arn = None;
         let described = Described { id, key_schema, stream_arn };
-        self.install(&mut state, described, true, now)
+        self.install(&mut state, name, described, true, now)
     }
 
     fn current(&self, name: &str) -> Option<Arc<Table>> {
@@ -341,6 +349,8 @@ impl Tables {
     }
 
     async fn ask(&self, name: &str, now: Instant) -> Result<Arc<Table>, TableError> {
+        let _place =
+            self.waiting.try_acquire().map_err(|_| TableError::Unreachable(UpstreamError::Busy))?;
         let slot = self.slot(name);
         let _asking = slot.asking.lock().await;
         // Another request may have asked while this one waited.
@@ -366,7 +376,7 @@ impl Tables {
         match described {
             Ok(described) => {
                 let before = state.last.replace(described.id);
-                let table = self.install(&mut state, described, keeps, now);
+                let table = self.install(&mut state, name, described, keeps, now);
                 drop(state);
                 if let Some(before) = before.filter(|id| *id != table.handle.id()) {
                     self.forget_id(before);
@@ -396,6 +406,7 @@ impl Tables {
     fn install(
         &self,
         state: &mut SlotState,
+        name: &str,
         described: Described,
         keeps: bool,
         now: Instant,
@@ -414,6 +425,8 @@ impl Tables {
         };
         let table = Arc::new(Table {
             handle,
+            name: plain_name(name).to_owned(),
+            in_use: OnceLock::new(),
             key_schema: described.key_schema,
             stream_arn: described.stream_arn,
             stream_watched: AtomicBool::new(false),
@@ -468,6 +481,11 @@ impl Tables {
         slot.state.lock().confirmed = Some((described.id, asked));
         Ok(described)
     }
+}
+
+/// Returns the table's name in a name or an ARN.
+pub(crate) fn plain_name(name_or_arn: &str) -> &str {
+    name_or_arn.split_once(":table/").map_or(name_or_arn, |(_, name)| name)
 }
 
 /// Whether a name can be forgotten: nobody but `holders` uses it, and no request uses its earlier tables. The caller

@@ -39,6 +39,7 @@ impl Client {
     async fn start(store: &FakeStore, directory: &Path, secret: &str, region: &str) -> Self {
         let options = Options {
             upstream: store.url.parse().unwrap(),
+            other_upstreams: Vec::new(),
             upstream_ca_file: directory.join("ca.crt"),
             upstream_key: AccessKey::new("PROXY", secret).into(),
             audit: stator_audit::AuditOptions::default(),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
 use minicbor::{Decoder, Encoder};
 use serde_json::{Value, json};
-use stator_dax_proxy::run::{AccessOptions, CacheOptions, Options, Running, TlsOptions};
+use stator_dax_proxy::run::{AccessOptions, CacheOptions, Options, Running, TableTtls, TlsOptions};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::rng::OsRandom;
@@ -68,6 +68,9 @@ pub(crate) fn cache_options() -> CacheOptions {
         size_bytes: 64 * 1024 * 1024,
         item_ttl: Some(Duration::from_secs(300)),
         query_ttl: Some(Duration::from_secs(300)),
+        item_ttls: TableTtls::new(),
+        query_ttls: TableTtls::new(),
+        fresh_queries: false,
         strong_fills: true,
         requests_max: 1_024,
         request_memory_bytes: None,
@@ -86,6 +89,7 @@ impl Proxy {
         certificate(directory.path());
         let options = Options {
             upstream: store.url.parse().unwrap(),
+            other_upstreams: Vec::new(),
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
             audit: stator_audit::AuditOptions::default(),
@@ -190,6 +194,16 @@ impl Native {
         Self { stream, buffer: Vec::new() }
     }
 
+    /// Sends a DeleteItem of `orders` without yielding to the proxy, and returns the connection.
+    pub(crate) fn delete_at_once(self, pk: &str) -> std::net::TcpStream {
+        let length = 0x40 | u8::try_from(pk.len()).unwrap();
+        let request = b"\x01\x1a\x3c\x69\x62\x21\x46orders";
+        let request = [request, &[length][..], pk.as_bytes(), b"\xf6"].concat();
+        let mut stream = self.stream.into_std().unwrap();
+        std::io::Write::write_all(&mut stream, &request).unwrap();
+        stream
+    }
+
     /// Reads the item with a short key from `orders`. An error is the codes of the answer.
     pub(crate) async fn get(&mut self, pk: &str) -> Result<(), Vec<u8>> {
         let length = 0x40 | u8::try_from(pk.len()).unwrap();
@@ -216,6 +230,24 @@ fn codes_of(buffer: &[u8]) -> Result<(Vec<u8>, usize), minicbor::decode::Error> 
         decoder.skip()?;
     }
     Ok((codes, decoder.position()))
+}
+
+/// Waits until the condition holds.
+pub(crate) async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), waiting).await.expect(what);
+}
+
+/// A Query of one partition key of `orders`.
+pub(crate) fn query(pk: &str) -> Value {
+    json!({
+        "TableName": "orders", "KeyConditionExpression": "pk = :pk",
+        "ExpressionAttributeValues": {":pk": {"S": pk}},
+    })
 }
 
 /// The value on the first line of a process's metrics that begins with this text.

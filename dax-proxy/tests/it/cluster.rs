@@ -5,6 +5,7 @@
 mod history;
 pub(crate) mod links;
 pub(crate) mod nodes;
+mod warmth;
 
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ async fn batches_transactions_statements_and_tables_reach_every_node() {
             json!({"TransactItems": [{"Put": {"TableName": "orders", "Item": item("a", "3")}}]}),
         ),
         ("4", "ExecuteStatement", json!({"Statement": update})),
-        ("5", "UpdateTable", json!({"TableName": "orders", "DeletionProtectionEnabled": true})),
+        ("5", "UpdateTable", json!({"TableName": "orders", "ReplicaUpdates": []})),
     ] {
         cluster.store.put("orders", item("a", v));
         cluster.store.next(operation, Behaviour::Answer(200, json!({})));

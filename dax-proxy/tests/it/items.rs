@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use stator_dax_proxy::run::CacheOptions;
 
-use crate::client::{Proxy, cache_options, item, key};
+use crate::client::{Proxy, cache_options, eventually, item, key};
 use crate::fake_store::Behaviour;
 
 #[tokio::test]
@@ -169,4 +169,23 @@ async fn an_entry_ends_with_its_ttl() {
     tokio::time::sleep(ttl * 2).await;
     let read = proxy.get("a").await;
     assert_eq!((read.cache(), read.body), ("miss", json!({"Item": item("a", "2")})));
+}
+
+#[tokio::test]
+async fn an_entry_ends_when_its_ttl_attribute_has_passed() {
+    use stator_kit::clock::{SystemWallClock, WallClock as _};
+    let proxy = Proxy::start().await;
+    let enabled = json!({"TimeToLiveStatus": "ENABLED", "AttributeName": "until"});
+    let described = json!({"TimeToLiveDescription": enabled});
+    proxy.store.next("DescribeTimeToLive", Behaviour::Answer(200, described));
+    let now = SystemWallClock.now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
+    // DynamoDB ignores a timestamp that is more than five years old.
+    for (pk, until) in [("later", now + 3_600), ("ancient", 1), ("due", now)] {
+        let item = json!({"pk": {"S": pk}, "until": {"N": until.to_string()}});
+        proxy.call("PutItem", json!({"TableName": "orders", "Item": item})).await;
+    }
+    eventually("a miss", async || proxy.get("due").await.cache() == "miss").await;
+    for pk in ["later", "ancient"] {
+        assert_eq!(proxy.get(pk).await.cache(), "hit", "{pk}");
+    }
 }

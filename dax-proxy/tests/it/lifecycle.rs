@@ -141,3 +141,24 @@ async fn a_store_that_is_not_there_is_503_and_what_is_held_is_served_on() {
     let missing = proxy.get("b").await;
     assert_eq!((missing.status.as_u16(), missing.error()), (503, "ServiceUnavailable"));
 }
+
+#[tokio::test]
+async fn hits_are_served_while_the_store_holds_up_all_other_requests() {
+    let options = stator_dax_proxy::run::CacheOptions { requests_max: 1, ..cache_options() };
+    let proxy = Proxy::start_with(options).await;
+    let batch = json!({"RequestItems": {"orders": {"Keys": [key("a")]}}});
+    proxy.put("a", "1").await;
+    proxy.call("Query", crate::client::query("a")).await;
+    let gate = Gate::new();
+    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    let meanwhile = async {
+        gate.reached().await;
+        assert_eq!(proxy.get("c").await.error(), "ThrottlingException");
+        assert_eq!(proxy.get("a").await.cache(), "hit");
+        assert_eq!(proxy.call("BatchGetItem", batch).await.cache(), "hit");
+        assert_eq!(proxy.call("Query", crate::client::query("a")).await.cache(), "hit");
+        assert_eq!(Native::connect(&proxy).await.get("a").await, Ok(()));
+        gate.open();
+    };
+    tokio::join!(proxy.get("b"), meanwhile);
+}

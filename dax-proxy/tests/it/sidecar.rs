@@ -36,6 +36,7 @@ struct Sidecar {
 fn sidecar_options(endpoint: String) -> Options {
     Options {
         upstream: endpoint.parse().unwrap_or_default(),
+        other_upstreams: Vec::new(),
         upstream_ca_file: PathBuf::new(),
         upstream_key: AccessKey::new("APP", "app-secret").into(),
         audit: stator_audit::AuditOptions::default(),
@@ -165,7 +166,7 @@ async fn what_is_written_through_any_node_is_seen_and_then_held() {
         let delete = json!({"TableName": "orders", "Key": key("a")});
         cluster.try_call(2, "DeleteItem", delete).await.unwrap();
         sidecar.settles("a", None).await;
-        // The statement has no key, so the whole table is dropped.
+        // The cache learns no new item from a statement.
         cluster.store.put("orders", item("a", "stated"));
         let done = Behaviour::Answer(200, json!({"Items": []}));
         cluster.store.next("ExecuteStatement", done);
@@ -361,4 +362,24 @@ async fn after_many_writes_it_holds_what_the_store_holds() {
         let stored = cluster.store.item("orders", &pk).unwrap();
         sidecar.settles(&pk, stored["v"]["S"].as_str()).await;
     }
+}
+
+#[tokio::test]
+async fn a_sidecar_takes_fresh_queries_from_its_cluster() {
+    let node = Proxy::start_with(crate::fresh_queries::fresh()).await;
+    let sidecar = Sidecar::start(format!("http://{}", node.running.address)).await;
+    sidecar.serves_hits(true).await;
+    let is_hit_of = async |v: &str| {
+        let read = sidecar.call("Query", client::query("a")).await;
+        read.cache == "hit" && read.body["Items"] == json!([item("a", v)])
+    };
+    // After a change has been applied twice, the sidecar has also dropped everything from before its start for the last time.
+    sidecar.put("a", "1").await;
+    sidecar.reaches("stator_dax_sidecar_changes_total", 2).await;
+    client::eventually("a page", async || is_hit_of("1").await).await;
+    node.put("a", "2").await;
+    client::eventually("another pod's write", async || is_hit_of("2").await).await;
+    sidecar.put("a", "3").await;
+    let read = sidecar.call("Query", client::query("a")).await;
+    assert_eq!(read.body["Items"], json!([item("a", "3")]));
 }

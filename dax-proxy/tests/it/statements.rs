@@ -25,7 +25,7 @@ async fn call(proxy: &Proxy, operation: &'static str, body: Value) {
 }
 
 #[tokio::test]
-async fn a_statement_that_writes_drops_what_is_held_of_its_table() {
+async fn a_statement_that_writes_drops_its_item_and_no_other() {
     let update = "UPDATE \"orders\" SET v = '2' WHERE pk = 'a'";
     for (operation, body) in [
         ("ExecuteStatement", json!({"Statement": update})),
@@ -33,7 +33,9 @@ async fn a_statement_that_writes_drops_what_is_held_of_its_table() {
         ("ExecuteTransaction", json!({"TransactStatements": [{"Statement": update}]})),
     ] {
         let proxy = with_old_entry().await;
+        proxy.put("other", "1").await;
         call(&proxy, operation, body).await;
+        assert_eq!(proxy.get("other").await.cache(), "hit", "{operation}");
         let read = proxy.get("a").await;
         assert_eq!(
             (read.cache(), read.body),
@@ -43,8 +45,7 @@ async fn a_statement_that_writes_drops_what_is_held_of_its_table() {
     }
 }
 
-/// Invariant 6: a statement has no keys for fences, but a reader that comes after it must not get the result of an
-/// earlier read.
+/// Invariant 6: a reader that comes after a statement must not get the result of an earlier read.
 #[tokio::test]
 async fn a_reader_after_a_statement_does_not_join_a_fill_from_before_it() {
     let proxy = Proxy::start().await;
@@ -124,4 +125,12 @@ async fn a_request_that_is_none_is_not_sent() {
     let reply = proxy.call("ExecuteStatement", json!({})).await;
     assert_eq!((reply.status.as_u16(), reply.error()), (400, "ValidationException"));
     assert_eq!(proxy.store.count("ExecuteStatement"), 0);
+}
+
+#[tokio::test]
+async fn a_statement_whose_key_is_unclear_drops_its_table() {
+    let proxy = with_old_entry().await;
+    let body = json!({"Statement": "DELETE FROM \"orders\" WHERE v = '1'"});
+    call(&proxy, "ExecuteStatement", body).await;
+    assert_eq!(proxy.get("a").await.cache(), "miss");
 }

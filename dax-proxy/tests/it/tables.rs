@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use crate::client::{Proxy, item, key};
+use crate::client::{Proxy, item, key, query};
+use crate::fake_store::Behaviour;
 
 #[tokio::test]
 async fn a_table_that_is_deleted_and_made_again_is_another_table() {
@@ -24,7 +25,7 @@ async fn a_table_operation_drops_what_is_held_of_its_table_and_of_no_other() {
     let other = json!({"TableName": "other", "Key": key("a")});
     proxy.call("GetItem", other.clone()).await;
     proxy.put("a", "1").await;
-    proxy.call("UpdateTable", json!({"TableName": "orders"})).await;
+    proxy.call("UpdateTable", json!({"TableName": "orders", "ReplicaUpdates": []})).await;
     assert_eq!(proxy.get("a").await.cache(), "miss");
     assert_eq!(proxy.call("GetItem", other).await.cache(), "hit");
 }
@@ -47,4 +48,75 @@ async fn a_table_that_is_not_there_is_the_stores_to_report_and_is_asked_for_agai
     proxy.store.put("later", item("a", "1"));
     assert_eq!(proxy.call("GetItem", read.clone()).await.body, json!({"Item": item("a", "1")}));
     assert_eq!(proxy.call("GetItem", read).await.cache(), "hit");
+}
+
+#[tokio::test]
+async fn a_restore_or_an_import_of_another_table_drops_nothing() {
+    let proxy = Proxy::start().await;
+    proxy.put("a", "1").await;
+    for (operation, body) in [
+        ("RestoreTableFromBackup", json!({"TargetTableName": "new", "BackupArn": "arn"})),
+        (
+            "RestoreTableToPointInTime",
+            json!({"TargetTableName": "new", "SourceTableName": "orders"}),
+        ),
+        ("ImportTable", json!({"TableCreationParameters": {"TableName": "new"}})),
+        ("UpdateGlobalTable", json!({"GlobalTableName": "new"})),
+    ] {
+        proxy.store.next(operation, Behaviour::Answer(200, json!({})));
+        assert_eq!(proxy.call(operation, body).await.status, 200);
+        assert_eq!(proxy.get("a").await.cache(), "hit", "{operation}");
+    }
+}
+
+#[tokio::test]
+async fn new_settings_of_a_table_keep_its_items_and_new_indexes_end_only_its_pages() {
+    let proxy = Proxy::start().await;
+    proxy.put("a", "1").await;
+    proxy.call("Query", query("a")).await;
+    for (setting, value, page) in [
+        ("DeletionProtectionEnabled", json!(true), "hit"),
+        ("BillingMode", json!("PAY_PER_REQUEST"), "hit"),
+        ("GlobalSecondaryIndexUpdates", json!([{"Delete": {"IndexName": "old"}}]), "miss"),
+    ] {
+        proxy.call("UpdateTable", json!({"TableName": "orders", setting: value})).await;
+        assert_eq!(proxy.get("a").await.cache(), "hit", "{setting}");
+        assert_eq!(proxy.call("Query", query("a")).await.cache(), page, "{setting}");
+    }
+}
+
+#[tokio::test]
+async fn a_table_has_its_own_ttls_and_its_own_counters() {
+    let short = std::time::Duration::from_millis(1);
+    let proxy = Proxy::start_with(stator_dax_proxy::run::CacheOptions {
+        item_ttls: [("other".to_owned(), Some(short))].into(),
+        query_ttls: [("other".to_owned(), None)].into(),
+        ..crate::client::cache_options()
+    })
+    .await;
+    let other = "arn:aws:dynamodb:us-east-1:000000000000:table/other";
+    proxy.store.create_table(other, "00000000-0000-4000-8000-000000000002");
+    for (table, items, pages) in
+        [("orders", ["miss", "hit"], ["miss", "hit"]), (other, ["miss"; 2], ["bypass"; 2])]
+    {
+        for (item, page) in items.into_iter().zip(pages) {
+            tokio::time::sleep(short).await;
+            let get = json!({"TableName": table, "Key": key("a")});
+            assert_eq!(proxy.call("GetItem", get).await.cache(), item, "{table}");
+            assert_eq!(
+                proxy.call("Scan", json!({"TableName": table})).await.cache(),
+                page,
+                "{table}"
+            );
+        }
+    }
+    let (_, metrics) = proxy.ops("/metrics").await;
+    for line in [
+        r#"stator_dax_table_hits_total{table="orders",cache="item"} 1"#,
+        r#"stator_dax_table_hits_total{table="orders",cache="query"} 1"#,
+        r#"stator_dax_table_misses_total{table="orders",cache="query"} 1"#,
+        r#"stator_dax_table_misses_total{table="other",cache="item"} 2"#,
+    ] {
+        assert!(metrics.contains(line), "{line} in {metrics}");
+    }
 }

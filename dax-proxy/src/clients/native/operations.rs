@@ -64,7 +64,7 @@ impl NativeService {
     ) -> Result<Bytes, Answer> {
         let unknown = || ApiError::without_message(ErrorCode::UnknownOperationException);
         let operation = method.operation().ok_or_else(unknown)?;
-        let _place = self.clients.admit(Some(operation))?;
+        self.clients.proxy.metrics.count_request(operation);
         // An audit event needs the translated request.
         if method == Method::GetItem && !self.clients.proxy.auditor.wants_reads() {
             let hit = self.hit(&sender, request, now).await?;
@@ -75,12 +75,12 @@ impl NativeService {
             }
         }
         // Boxed, so that a hit does not copy the large future of a call to the store.
-        Box::pin(self.call_translated(sender, operation, request, maps, memory)).await
+        Box::pin(self.call_translated((sender, now), operation, request, maps, memory)).await
     }
 
     async fn call_translated(
         &self,
-        sender: Sender,
+        (sender, received): (Sender, Instant),
         operation: Operation,
         request: &DataRequest<'_>,
         maps: Maps,
@@ -93,7 +93,8 @@ impl NativeService {
         }
         let Translated { body, shape } = self.translated(request, &schemas).await?;
         reserve_for_json(&body, memory).await?;
-        let call = Call { sender: sender.clone(), operation, body, memory: memory.clone() };
+        let call =
+            Call { sender: sender.clone(), operation, body, memory: memory.clone(), received };
         let mut answer = match operation {
             Operation::BatchWriteItem => self.write_whole_batch(call).await?,
             _ => self.clients.proxy.call(call).await,

@@ -17,6 +17,9 @@ use super::{
 /// If the holder requests no promise for this long, a replica reads the lease. A takeover needs the lease's current version.
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 
+/// How much longer a node that is not in sync waits for a released lease. It would become the primary without any entries.
+const HEAD_START: Duration = Duration::from_millis(1_500);
+
 /// Every new primary waits before it serves, because the replicas' session leases outlive the old primary's process. A candidate's
 /// identity includes its process id, so a restarted node does not mistake its previous process's lease for its own.
 const RULES: Rules = Rules {
@@ -74,6 +77,8 @@ pub(crate) struct Candidate {
     may_hold: bool,
     /// The version of a blank lease, and when all peers had confirmed that they do not hold a deleted predecessor of it.
     vacancy: Option<(String, Instant)>,
+    /// The version of a released lease under which no node serves hits any more.
+    freed: Option<String>,
 }
 
 impl Candidate {
@@ -92,6 +97,7 @@ impl Candidate {
             may_hold: false,
             is_missing: false,
             vacancy: None,
+            freed: None,
         }
     }
 
@@ -112,7 +118,9 @@ impl Candidate {
                 }
                 Step::Keep
             }
-            _ if stands && (decision == Decision::Take || self.may_take_early(&record, now)) => {
+            _ if stands
+                && (decision == Decision::Take || self.may_take_early(&record, &version, now)) =>
+            {
                 return Step::Write(self.attempt(&record, version, wish, Decision::Take));
             }
             _ if self.is_read_due(now) => return Step::Read,
@@ -187,6 +195,11 @@ impl Candidate {
         self.vacancy = self.known.as_ref().map(|(_, version)| (version.clone(), now));
     }
 
+    /// Records that the last holder has released the lease as `version`, and has ended the leases of all its replicas.
+    pub(crate) fn freed(&mut self, version: String) {
+        (self.freed, self.known) = (Some(version), None);
+    }
+
     /// Returns when the next round is due. The holder counts from `began`, the start of the last round, so a slow round adds no wait.
     pub(crate) fn next_round(&self, began: Instant, now: Instant) -> Instant {
         let due = if self.holds { began + ROUND } else { now + ROUND };
@@ -205,18 +218,29 @@ impl Candidate {
             Term::Blank => (DURATION, "an unknown holder".to_owned()),
             Term::Former => (FORMER_DURATION, record.holder.clone()),
             Term::Brief => (BRIEF_DURATION, record.holder.clone()),
+            Term::Long if self.yields(record) => {
+                (LEASES_OVER + HEAD_START, "a replica in sync".to_owned())
+            }
             Term::Long => (DURATION, identity(&record.holder, record.process)),
         };
         self.election.decide(Some(Lease { version, holder: &holder, duration }), now)
     }
 
+    /// Whether the lease was released, and lists other nodes as in sync, but not this one.
+    fn yields(&self, record: &LeaseRecord) -> bool {
+        let in_sync = &record.roster.in_sync;
+        let is_released = record.holder.is_empty() && record.process.is_none();
+        is_released && !in_sync.is_empty() && !in_sync.contains(&self.me)
+    }
+
     /// Whether this node may take the lease before it expires, because no other node can still be serving under it.
-    fn may_take_early(&mut self, record: &LeaseRecord, now: Instant) -> bool {
+    fn may_take_early(&mut self, record: &LeaseRecord, version: &str, now: Instant) -> bool {
         match record.term {
             Term::Blank => {
                 self.vacancy.as_ref().is_some_and(|(_, since)| now >= *since + LEASES_OVER)
             }
             Term::Former | Term::Brief => false,
+            Term::Long if self.freed.as_deref() == Some(version) => !self.yields(record),
             Term::Long => {
                 let mut vouchers = record.roster.vouchers.iter();
                 let listed = vouchers.find(|voucher| voucher.name == self.me);

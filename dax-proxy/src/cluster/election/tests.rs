@@ -86,6 +86,15 @@ fn a_lease_that_was_given_back_is_free_when_the_leases_of_replicas_are_over() {
     assert_eq!(takes(&mut b(8), &edited, 0).0, 15_000);
 }
 
+/// A primary that restarts at once would otherwise race its replicas, and empty the cluster if it wins.
+#[test]
+fn a_replica_in_sync_has_a_head_start_for_a_released_lease() {
+    let released = LeaseRecord { holder: String::new(), process: None, ..lease(Term::Long) };
+    assert_eq!(takes(&mut b(8), &released, 0).0, 1_100);
+    let mut restarted = Candidate::new("a".to_owned(), names(&["b", "c"]), 9);
+    assert_eq!(takes(&mut restarted, &released, 0).0, 2_600);
+}
+
 #[test]
 fn a_blank_lease_is_taken_early_only_if_no_peer_holds_it() {
     let blank = LeaseRecord::default();

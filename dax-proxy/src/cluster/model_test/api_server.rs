@@ -106,7 +106,8 @@ impl LeaseStore for Link {
                     record.roster.in_sync = NAMES.map(str::to_owned).to_vec();
                 }
                 (Some((record, _)), Some(Mistake::NobodyWaitsOutTheLease))
-                    if record.holder != self.name =>
+                    if record.holder != self.name
+                        && self.network.fault(&self.name).peers.is_some() =>
                 {
                     record.term = Term::Brief;
                 }

@@ -160,6 +160,30 @@ fn a_replica_keeps_its_entries_when_the_primary_hands_over() {
     }
 }
 
+#[test]
+fn a_primary_that_stops_hands_over_directly() {
+    let steps = median(async |world| {
+        let (primary, others) = world.all_hold_the_first().await?;
+        let node = world.node(primary);
+        Ok(tokio::join!(node.stop(), world.steps_to_a_primary(&others)).1)
+    });
+    assert!(steps <= 2, "{steps} steps");
+}
+
+#[test]
+fn a_handover_waits_for_the_lease_of_a_replica_that_is_cut_off() {
+    check(Release::CURRENT, &[Mistake::SilenceEndsALease], async |world| {
+        let (primary, [cut, next]) = world.all_hold_the_first().await?;
+        world.network.set_fault(cut, ALONE);
+        let node = world.node(primary);
+        let writes = async {
+            world.steps_to_a_primary(&[next]).await;
+            world.writes_past(next, cut).await
+        };
+        tokio::join!(node.stop(), writes).1
+    });
+}
+
 /// The primary cannot take the replica off the list in time, so it pauses.
 #[test]
 fn entries_outlast_the_death_of_a_replica_while_the_api_server_is_slow() {

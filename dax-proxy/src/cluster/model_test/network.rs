@@ -16,9 +16,10 @@ use super::Mistake;
 use super::api_server::ApiServer;
 use super::former::Release;
 use super::store::way;
-use crate::cluster::forward::{Forward, ForwardError, Forwarded};
+use crate::cluster::forward::{Forward, ForwardError, Forwarded, Purpose};
 use crate::cluster::message::{
-    Applied, Apply, Call as _, Enlist, Greeting, Hello, Renew, Renewal, Settle, Settled, Vouch,
+    Applied, Apply, Call as _, Enlist, Greeting, Hello, Renew, Renewal, Resigned, Settle, Settled,
+    Vouch, Warm,
 };
 use crate::cluster::peer::Peer;
 use crate::cluster::peer_server::PeerServer;
@@ -207,7 +208,8 @@ impl Transport for Link {
                 let last = told.first + told.changes.len() as u64 - 1;
                 return Ok(encode(&Applied::UpTo(last)).into());
             }
-            let is_new = [Enlist::PATH, Vouch::PATH, Hello::PATH].contains(&path);
+            let is_new = [Enlist::PATH, Vouch::PATH, Hello::PATH, Warm::PATH, Resigned::PATH]
+                .contains(&path);
             let greeting =
                 encode(&Greeting { is_stopping: false, is_holder: true, may_hold: false });
             if is_new && link.network.runs_former_release(&to) {
@@ -247,6 +249,9 @@ impl Transport for Link {
                 (Err(_), Some(Mistake::SilenceIsConsent)) if path == Settle::PATH => {
                     Ok(encode(&Settled::Here).into())
                 }
+                (Err(_), Some(Mistake::SilenceEndsALease)) if path == Resigned::PATH => {
+                    Ok(encode(&()).into())
+                }
                 (answer, _) => answer.map(Bytes::from),
             }
         })
@@ -260,6 +265,9 @@ impl Transport for Link {
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
         let (link, to) = (self.clone(), peer.name.clone());
         Box::pin(async move {
+            if request.purpose == Purpose::Fill && link.network.runs_former_release(&to) {
+                return Err(ForwardError::NotPrimary);
+            }
             let memory = stator_kit::memory::Budget::default().reservation();
             let answered =
                 link.ask(&to, deadline, move |peers| peers.handler.forwarded(request, memory));

@@ -18,14 +18,17 @@ use crate::access::{Auditor, Policies, State};
 use crate::answer::Failure;
 use crate::attribute_lists::ListRegistry;
 use crate::cache::driven_store::DrivenStore;
-use crate::cache::{CacheKey, ItemCache, Observer};
+use crate::cache::store::MokaStore;
+use crate::cache::{CacheKey, ItemCache, Observer, QueryCache};
 use crate::cluster::election::Electorate;
 use crate::cluster::peer::Peer;
 use crate::cluster::peer_server::PeerServer;
-use crate::cluster::{CacheChange, Caches, Cluster, ClusterParts, Member, ReplicaSessions};
+use crate::cluster::{
+    CacheChange, Caches, Cluster, ClusterParts, Member, PageRules, ReplicaSessions,
+};
 use crate::metrics::Metrics;
 use crate::node::{ChangePublisher, LocalCaches, PeerRequests};
-use crate::operations::Proxy;
+use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::Feed;
 use crate::upstream::{TablePeers, Tables, Upstream};
 
@@ -58,7 +61,13 @@ impl Node {
             ItemCache::observed(Box::new(Arc::clone(&held)), Some(TTL), Some(observer));
         let peers = Arc::clone(&publisher) as Arc<dyn TablePeers>;
         let tables = Tables::with_peers(Some(peers), Arc::clone(&upstream), tasks.clone());
-        let caches = LocalCaches::new(Arc::clone(&items), Arc::clone(&tables), feed);
+        let queries = Some(QueryCache::new(Box::new(MokaStore::new(1 << 20))));
+        let rules = PageRules {
+            is_fresh: network.mistake != Some(Mistake::WritesEndNoPages),
+            is_coherent: false,
+        };
+        let caches =
+            LocalCaches::new(Arc::clone(&items), queries.clone(), rules, Arc::clone(&tables), feed);
         let caches: Arc<dyn Caches> = match network.mistake {
             Some(Mistake::SessionsBeginWithWhatWasHeld) => Arc::new(NothingDropped(caches)),
             _ => Arc::new(caches),
@@ -68,13 +77,7 @@ impl Node {
             _ => network.random.next_u64(),
         };
         let cluster = Cluster::new(ClusterParts {
-            me: Member {
-                name: name.to_owned(),
-                node_id: 1,
-                address: "127.0.0.1:8111".parse().unwrap(),
-                tls_port: None,
-                leader: false,
-            },
+            me: member(name),
             peers: NAMES.into_iter().chain([NOBODY]).map(peer).collect(),
             sessions: publisher.sessions(),
             caches,
@@ -87,7 +90,7 @@ impl Node {
             upstream,
             tables,
             items,
-            queries: None,
+            queries,
             metrics: Arc::new(Metrics::default()),
             stream_invalidation: None,
             cluster: Some(Arc::clone(&cluster)),
@@ -96,8 +99,14 @@ impl Node {
             policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),
             auditor: Auditor::off(),
             tasks: tasks.clone(),
-            writes: Arc::new(Semaphore::new(1_024)),
-            refreshes: Arc::new(Semaphore::new(16)),
+            settings: TableSettings {
+                query_ttl: Some(TTL),
+                fresh_queries: rules.is_fresh,
+                ..TableSettings::default()
+            },
+            limits: Limits::new(1_024, true),
+            stalls: Arc::default(),
+            lease_table: None,
         });
         let handler = PeerRequests {
             proxy: Arc::clone(&proxy),
@@ -139,6 +148,11 @@ impl Node {
     }
 }
 
+fn member(name: &str) -> Member {
+    let address = "127.0.0.1:8111".parse().unwrap();
+    Member { name: name.to_owned(), node_id: 1, address, tls_port: None, leader: false }
+}
+
 fn peer(name: &str) -> Peer {
     Peer { name: name.to_owned(), address: format!("{name}:8112") }
 }
@@ -159,5 +173,21 @@ impl Caches for NothingDropped {
 
     fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange)) {
         self.0.tell(key, now, tell);
+    }
+
+    fn doubt(&self, change: &CacheChange, now: Instant) {
+        self.0.doubt(change, now);
+    }
+
+    fn page_rules(&self) -> PageRules {
+        self.0.page_rules()
+    }
+
+    fn page_keys(&self) -> Vec<CacheKey> {
+        self.0.page_keys()
+    }
+
+    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange> {
+        self.0.page(key, now)
     }
 }

@@ -89,6 +89,11 @@ impl Store {
                 let items = keys.iter().filter_map(|key| self.read(key, consistent(part)));
                 json!({"Responses": {"orders": items.collect::<Vec<_>>()}, "UnprocessedKeys": {}})
             }
+            "Query" => {
+                let key = json!({"pk": body["ExpressionAttributeValues"][":pk"]});
+                let items = Vec::from_iter(self.read(&key, consistent(body)));
+                json!({"Count": items.len(), "Items": items})
+            }
             "PutItem" => {
                 self.put(&body["Item"]);
                 json!({})

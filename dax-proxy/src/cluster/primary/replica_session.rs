@@ -10,9 +10,10 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::LEASE;
+use super::pace::Pace;
+use super::warming::Warming;
 use crate::cluster::message::{Applied, Apply, CacheChange, Join, Member};
 use crate::cluster::peer::Peer;
-use crate::cluster::role::Caches;
 use crate::cluster::transport::{Transport, call};
 
 /// How long the replica may take to answer one message; the next attempt uses another connection.
@@ -26,8 +27,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The most that one message holds: a write waits for the message that is under way and for its own.
 const BATCH_BYTES: usize = 1024 * 1024;
 const BATCH_CHANGES: usize = 1_024;
-/// Entries queued for a replica that is being warmed: a write waits behind them.
-const WARM_BYTES: usize = 256 * 1024;
 /// Changes that may wait for one replica; a replica that is further behind is expelled.
 const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -42,6 +41,7 @@ pub(crate) struct ReplicaSession {
     pub(super) done: watch::Sender<u64>,
     /// A change waits, or the session has ended.
     wake: Notify,
+    pub(super) warming: Warming,
 }
 
 struct Lease {
@@ -108,22 +108,37 @@ impl ReplicaSession {
             queue: Mutex::new(Queue { first: 1, ..Queue::default() }),
             done: watch::Sender::new(0),
             wake: Notify::new(),
+            warming: Warming::default(),
         })
     }
 
     pub(super) fn push(&self, change: &CacheChange, now: Instant) {
+        self.push_under_lock(|| Some(change.clone()), now);
+    }
+
+    /// Queues the change that `change` returns. No other change is queued in between.
+    pub(super) fn push_under_lock(
+        &self,
+        change: impl FnOnce() -> Option<CacheChange>,
+        now: Instant,
+    ) {
         {
             let mut queue = self.queue.lock();
+            let Some(change) = change() else { return };
             if queue.bytes + change.size_bytes() > QUEUE_BYTES_MAX {
                 queue.overflown = true;
                 self.condemn();
             } else {
                 queue.bytes += change.size_bytes();
-                queue.changes.push_back(change.clone());
+                queue.changes.push_back(change);
                 queue.since.get_or_insert(now);
             }
         }
         self.wake.notify_one();
+    }
+
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queue.lock().bytes
     }
 
     /// Number of the last change that was queued: see [`Queue::last`].
@@ -169,31 +184,14 @@ impl ReplicaSession {
         run_out
     }
 
-    /// Queues what this node holds for a replica that has joined, as fast as the replica takes it.
-    pub(crate) async fn warm(self: Arc<Self>, caches: Arc<dyn Caches>) {
-        for key in caches.keys() {
-            while self.queue.lock().bytes > WARM_BYTES {
-                tokio::time::sleep(PAUSE / 4).await;
-                if self.has_ended() {
-                    return;
-                }
-            }
-            if self.has_ended() {
-                return;
-            }
-            let now = Instant::now();
-            caches.tell(&key, now, &|change| self.push(change, now));
-            tokio::task::consume_budget().await;
-        }
-    }
-
     /// Sends changes to the replica until the session ends. Returns the reason, for the log.
     pub(super) async fn send_changes(
         &self,
         peer: &Peer,
         transport: &dyn Transport,
+        on_slow: impl Fn(),
     ) -> &'static str {
-        let mut idle_since = Instant::now();
+        let (mut idle_since, mut pace) = (Instant::now(), Pace::default());
         loop {
             if self.has_ended() {
                 return "the replica ended it";
@@ -225,8 +223,14 @@ impl ReplicaSession {
                 self.condemn();
             }
             let lease_left = self.lease.lock().end.saturating_duration_since(now);
+            let bytes = changes.iter().map(CacheChange::size_bytes).sum();
             let message = Apply { session: self.id, first, changes };
-            match call(transport, peer, &message, ATTEMPT.min(lease_left)).await {
+            let applied = call(transport, peer, &message, ATTEMPT.min(lease_left)).await;
+            if pace.is_slow_after(bytes, now, Instant::now()) && !self.is_condemned() {
+                on_slow();
+                self.condemn();
+            }
+            match applied {
                 Ok(Applied::UpTo(done)) => {
                     let now = Instant::now();
                     self.queue.lock().done(done, now);

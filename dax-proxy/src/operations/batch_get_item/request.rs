@@ -9,7 +9,9 @@ use tokio::time::Instant;
 use super::KeyState;
 use crate::answer::Answer;
 use crate::cache::{CacheKey, CachedItem};
+use crate::cluster::Fill;
 use crate::operations::projection::Projection;
+use crate::operations::shared_fills::fill_of_table;
 use crate::operations::{Proxy, item_key};
 use crate::upstream::Table;
 use crate::wire::{CapacityMode, Members, ObjectWriter, array, item_json, parse_item};
@@ -77,6 +79,18 @@ impl<'a> BatchRequest<'a> {
             }
         }
         Ok((1..=KEYS_MAX).contains(&keys).then_some(request))
+    }
+
+    /// The request for the primary; `None` if it would include strongly consistent tables, which only the store can read.
+    pub(super) fn fill_for_primary(&self, with_passed: bool) -> Option<Fill> {
+        if with_passed && !self.passed.is_empty() {
+            return None;
+        }
+        let tables = self.cached.iter().map(|part| {
+            let led = part.keys.iter().filter(|key| matches!(key.state, KeyState::Leads(_)));
+            fill_of_table(part.name, &part.table, led.map(|key| &key.cache_key))
+        });
+        Some(Fill { tables: tables.collect(), body: self.upstream_body(false, false)? })
     }
 
     /// The request for the store; `None` if nothing is missing.

@@ -14,7 +14,7 @@ use stator_model::ScalarType;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::upstream::{OwnKey, UpstreamOptions};
+use crate::upstream::{Endpoints, OwnKey, UpstreamOptions};
 
 struct Store {
     tables: Arc<Tables>,
@@ -49,7 +49,7 @@ async fn store() -> Store {
     };
     serve(listener, ServerOptions::new("store"), handler, &tasks);
     let options = UpstreamOptions {
-        endpoint,
+        endpoints: Arc::new(Endpoints::new(endpoint, Vec::new())),
         key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
         authorities: PathBuf::new(),
     };

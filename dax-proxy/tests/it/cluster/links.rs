@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use stator_dax_proxy::cluster::election::{LeaseError, LeaseRecord, LeaseStore};
 use stator_kit::task::TaskOwner;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -18,7 +20,11 @@ pub(crate) enum Mode {
     Closed,
     /// Messages disappear: they neither arrive nor are refused.
     Hanging,
+    /// Each call is delayed by [`DELAY`].
+    Slow,
 }
+
+const DELAY: Duration = Duration::from_millis(150);
 
 /// The link from one node to another.
 pub(crate) struct Link {
@@ -71,18 +77,37 @@ impl Link {
 
 async fn relay(mut near: TcpStream, target: String, mut modes: watch::Receiver<Mode>) {
     let mode = *modes.borrow_and_update();
-    if mode == Mode::Open {
+    if matches!(mode, Mode::Open | Mode::Slow) {
         let Ok(mut far) = TcpStream::connect(&target).await else {
             return;
         };
         tokio::select! {
-            _ = tokio::io::copy_bidirectional(&mut near, &mut far) => return,
+            _ = pass_on(&mut near, &mut far, mode) => return,
             _ = modes.changed() => {}
         }
     }
     // Messages under way are lost. A caller that hangs does so until the mode changes again.
     if *modes.borrow() == Mode::Hanging {
         drop(modes.changed().await);
+    }
+}
+
+async fn pass_on(near: &mut TcpStream, far: &mut TcpStream, mode: Mode) -> std::io::Result<()> {
+    if mode == Mode::Open {
+        return tokio::io::copy_bidirectional(near, far).await.map(drop);
+    }
+    let ((mut calls, mut caller), (mut answers, mut callee)) = (near.split(), far.split());
+    let delayed = async {
+        let mut buffer = vec![0; 64 * 1024];
+        while let length @ 1.. = calls.read(&mut buffer).await? {
+            tokio::time::sleep(DELAY).await;
+            callee.write_all(&buffer[..length]).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = delayed => ended,
+        ended = tokio::io::copy(&mut answers, &mut caller) => ended.map(drop),
     }
 }
 

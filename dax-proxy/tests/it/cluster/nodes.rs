@@ -10,7 +10,9 @@ use http::Request;
 use serde_json::{Value, json};
 use stator_dax_proxy::cluster::election::DURATION;
 use stator_dax_proxy::cluster::peer::Peer;
-use stator_dax_proxy::run::{AccessOptions, ClusterOptions, Options, PrimaryOptions, Running};
+use stator_dax_proxy::run::{
+    AccessOptions, CacheOptions, ClusterOptions, Options, PrimaryOptions, Running,
+};
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
@@ -47,6 +49,7 @@ pub(crate) struct Nodes {
     pub(crate) nodes: Vec<Node>,
     pub(crate) store: FakeStore,
     pub(crate) election: Election,
+    cache: CacheOptions,
     http: HttpClient,
     _tasks: TaskOwner,
 }
@@ -72,6 +75,10 @@ pub(crate) fn name(node: usize) -> String {
 
 impl Nodes {
     pub(crate) async fn start(count: usize, election: Election) -> Self {
+        Self::start_with(count, election, cache_options()).await
+    }
+
+    pub(crate) async fn start_with(count: usize, election: Election, cache: CacheOptions) -> Self {
         let tasks = TaskOwner::new("test");
         let store = FakeStore::start().await;
         let lease = TestLease::new();
@@ -100,7 +107,7 @@ impl Nodes {
             });
         }
         let http = HttpClient::new(ClientOptions::default(), &tasks);
-        let mut nodes = Self { nodes, store, election, http, _tasks: tasks };
+        let mut nodes = Self { nodes, store, election, cache, http, _tasks: tasks };
         for node in 0..count {
             nodes.run(node).await;
         }
@@ -123,6 +130,7 @@ impl Nodes {
             .collect();
         let options = Options {
             upstream: self.store.url.parse().unwrap(),
+            other_upstreams: Vec::new(),
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
             audit: stator_audit::AuditOptions::default(),
@@ -148,7 +156,7 @@ impl Nodes {
             ops_listen: "127.0.0.1:0".parse().unwrap(),
             data_dir: None,
             coherence: None,
-            cache: cache_options(),
+            cache: self.cache.clone(),
         };
         self.nodes[node].running = Some(start(options).await);
     }

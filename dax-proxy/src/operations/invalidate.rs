@@ -1,0 +1,51 @@
+//! Invalidates a table or an item on request, after a change that has bypassed the cache.
+
+use stator_model::{ApiError, ErrorCode};
+use tokio::time::Instant;
+
+use super::{Call, Proxy, item_key, malformed, table_name};
+use crate::answer::Answer;
+use crate::cluster::CacheChange;
+use crate::wire::{Members, parse_item};
+
+impl Proxy {
+    /// Drops the item with the request's `Key`, or else all entries of its table. Returns when no node serves them any more.
+    pub(crate) async fn invalidate(&self, call: &Call) -> Result<(), Answer> {
+        if self.feed_reader.is_some() {
+            return Err(ApiError::validation(
+                "A sidecar follows its cluster. Send the invalidation to a cache node.",
+            )
+            .into());
+        }
+        if call.sender.has_issued_key() {
+            let denial = "Only an administrator may invalidate cached items.";
+            let denial = ApiError::new(ErrorCode::AccessDeniedException, denial);
+            return Err(self.auditor.refuse(&call.sender, "InvalidateCache", &denial));
+        }
+        let _place = self.place()?;
+        let members = Members::parse(&call.body).map_err(malformed)?;
+        let table = self.known_table(&table_name(&members)?, Instant::now()).await?;
+        let id = table.handle.id();
+        let key = members.get("Key").map(|key| table.key_schema.key_from_map(&parse_item(key)?));
+        let key = key.transpose()?.map(|key| item_key(id, &key));
+        tracing::info!(table = table.name, is_whole = key.is_none(), "invalidating on request");
+        let Some(cluster) = &self.cluster else {
+            match key {
+                Some(key) => self.items.changed_elsewhere(&table.handle, key, Instant::now()),
+                None => self.tables.forget_id(id),
+            }
+            return Ok(());
+        };
+        let change = key.map_or_else(
+            || CacheChange::of_table(id),
+            |key| CacheChange::Drop { key: key.as_bytes().to_vec() },
+        );
+        match cluster.settle(None, &[change]).await {
+            true => Ok(()),
+            false => Err(ApiError::unavailable(
+                "The invalidation has not reached all cache nodes. Send it again.",
+            )
+            .into()),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What the proxy does when requests begin to use a table: it applies the table's TTLs, and asks for its TTL attribute.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use stator_kit::clock::SharedClock;
+use stator_model::{ErrorCode, Operation};
+
+use super::Proxy;
+use crate::access::Sender;
+use crate::cache::TableHandle;
+use crate::cache::lifetimes::TtlAttribute;
+use crate::sidecar::Question;
+use crate::upstream::{StoreAnswer, Table, TableUse, Upstream};
+use crate::wire::ObjectWriter;
+
+/// TTLs by table name. `None` means what it means for the cache's own TTL.
+pub type TableTtls = BTreeMap<String, Option<Duration>>;
+
+/// How the proxy caches the items and pages of each table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableSettings {
+    /// `None`: pages are not cached.
+    pub(crate) query_ttl: Option<Duration>,
+    pub(crate) item_ttls: TableTtls,
+    pub(crate) query_ttls: TableTtls,
+    /// Whether a Query sees every acknowledged write.
+    pub(crate) fresh_queries: bool,
+}
+
+impl Proxy {
+    /// Returns how this table is cached. Every request calls it for every table that it uses. The first call for each
+    /// description of a table starts the background work, and later ones cost two atomic loads.
+    pub(super) fn use_table<'t>(&self, table: &'t Table) -> &'t TableUse {
+        if let Some(stream_invalidation) = &self.stream_invalidation {
+            stream_invalidation.watch(table);
+        }
+        table.in_use.get_or_init(|| {
+            if let Some(ttl) = self.settings.item_ttls.get(&table.name) {
+                table.handle.lifetimes().set_ttl(*ttl);
+            }
+            self.tasks.spawn_background("TTL attribute", self.learn_ttl_attribute(table));
+            let query_ttl = self.settings.query_ttls.get(&table.name).copied();
+            TableUse {
+                query_ttl: query_ttl.unwrap_or(self.settings.query_ttl),
+                counters: self.metrics.of_table(&table.name),
+            }
+        })
+    }
+
+    /// Returns a future that asks for the table's TTL attribute. Without an answer, the earlier knowledge stays.
+    pub(crate) fn learn_ttl_attribute(&self, table: &Table) -> impl Future<Output = ()> + use<> {
+        let (upstream, name) = (Arc::clone(&self.upstream), table.name.clone());
+        let (handle, is_sidecar) = (table.handle.clone(), self.feed_reader.is_some());
+        async move { ask(&upstream, &name, &handle, is_sidecar).await }
+    }
+}
+
+async fn ask(upstream: &Upstream, name: &str, table: &TableHandle, is_sidecar: bool) {
+    let mut body = ObjectWriter::new();
+    body.text_member("TableName", name);
+    let body = body.finish().into();
+    // A pod may lack the right to DescribeTimeToLive. A cache node tells it the attribute with the key schema.
+    let answered = match is_sidecar && upstream.key.is_issued() {
+        true => {
+            upstream.ask(&Sender::Itself, Question::Schema, Operation::DescribeTable, body).await
+        }
+        false => upstream.call_for_itself(Operation::DescribeTimeToLive, body).await,
+    };
+    if let Some(attribute) =
+        answered.ok().and_then(|answer| attribute_in(&answer, upstream.clock()))
+    {
+        table.lifetimes().set_attribute(attribute);
+    }
+}
+
+/// `None` if the answer says nothing lasting, as after throttling.
+fn attribute_in(answer: &StoreAnswer, clock: SharedClock) -> Option<TtlAttribute> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Described {
+        time_to_live_description: Option<Description>,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Description {
+        time_to_live_status: Option<String>,
+        attribute_name: Option<String>,
+    }
+    if !answer.is_success() {
+        return answer.is_error(ErrorCode::AccessDeniedException).then_some(TtlAttribute::Absent);
+    }
+    let described: Described = serde_json::from_slice(&answer.body).ok()?;
+    // The store may still delete items while the status is DISABLING.
+    let deletes = |found: &Description| found.time_to_live_status.as_deref() != Some("DISABLED");
+    let name =
+        described.time_to_live_description.filter(deletes).and_then(|found| found.attribute_name);
+    Some(name.map_or(TtlAttribute::Absent, |name| TtlAttribute::Named(name, clock)))
+}

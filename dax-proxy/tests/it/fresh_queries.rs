@@ -1,0 +1,110 @@
+//! `--fresh-queries`: a Query sees every write that was acknowledged through the cache. The fake store answers every Query
+//! with all items of the table.
+
+use serde_json::{Value, json};
+use stator_dax_proxy::run::CacheOptions;
+
+use crate::client::{Proxy, cache_options, eventually, item, key, query};
+use crate::cluster::nodes::{Election, Nodes};
+use crate::fake_store::{Behaviour, Gate};
+
+pub(crate) fn fresh() -> CacheOptions {
+    CacheOptions { fresh_queries: true, ..cache_options() }
+}
+
+fn of_index(index: &str, pk: &str) -> Value {
+    let mut query = query(pk);
+    query["IndexName"] = index.into();
+    query
+}
+
+#[tokio::test]
+async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_and_no_others() {
+    let cluster = Nodes::start_with(3, Election::Lease, fresh()).await;
+    cluster.ready(&[0, 1, 2]).await;
+    let scan = json!({"TableName": "orders"});
+    let outcomes = async |node| {
+        let mut outcomes = Vec::new();
+        for (operation, body) in [
+            ("Query", query("a")),
+            ("Query", of_index("local", "a")),
+            ("Query", query("b")),
+            ("Scan", scan.clone()),
+        ] {
+            outcomes.push(cluster.try_call(node, operation, body).await.unwrap().cache);
+        }
+        outcomes
+    };
+    for node in 0..3 {
+        outcomes(node).await;
+    }
+    assert_eq!(cluster.store.last("Query").body["ConsistentRead"], true);
+    assert_eq!(cluster.store.last("Scan").body, scan);
+    let put = json!({"TableName": "orders", "Item": item("a", "1")});
+    let by_key = json!({"TableName": "orders", "Key": key("a")});
+    for (operation, body) in [
+        ("PutItem", put.clone()),
+        ("UpdateItem", by_key.clone()),
+        ("DeleteItem", by_key),
+        (
+            "BatchWriteItem",
+            json!({"RequestItems": {"orders": [{"PutRequest": {"Item": item("a", "2")}}]}}),
+        ),
+        ("TransactWriteItems", json!({"TransactItems": [{"Put": put}]})),
+        ("ExecuteStatement", json!({"Statement": "DELETE FROM orders WHERE pk = 'a'"})),
+    ] {
+        cluster.store.next(operation, Behaviour::Answer(200, json!({})));
+        assert_eq!(cluster.try_call(1, operation, body).await.unwrap().status, 200);
+        for node in 0..3 {
+            assert_eq!(
+                outcomes(node).await,
+                ["miss", "miss", "hit", "hit"],
+                "{operation} at {node}"
+            );
+            // A fill of the item is no write.
+            cluster.get(node, "a").await;
+            assert_eq!(outcomes(node).await, ["hit"; 4], "{operation} at {node}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_query_after_a_write_does_not_join_or_find_a_fill_from_before_it() {
+    let proxy = Proxy::start_with(fresh()).await;
+    proxy.put("a", "old").await;
+    let gate = Gate::new();
+    proxy.store.next("Query", Behaviour::HoldReply(gate.clone()));
+    let items = async || proxy.call("Query", query("a")).await.body["Items"].clone();
+    let after = async {
+        gate.reached().await;
+        proxy.put("a", "new").await;
+        assert_eq!(items().await, json!([item("a", "new")]));
+        gate.open();
+    };
+    let (slow, ()) = tokio::join!(items(), after);
+    assert_eq!(slow, json!([item("a", "old")]));
+    assert_eq!(items().await, json!([item("a", "new")]));
+    assert_eq!(proxy.store.count("Query"), 2);
+}
+
+#[tokio::test]
+async fn a_global_index_is_read_eventually_and_its_pages_end_soon_after_any_write() {
+    let proxy = Proxy::start_with(fresh()).await;
+    let refusal = json!({"__type": "com.amazon.coral.validate#ValidationException"});
+    proxy.store.next("Query", Behaviour::Answer(400, refusal));
+    for pk in ["a", "b"] {
+        assert_eq!(proxy.call("Query", of_index("global", pk)).await.status, 200);
+        assert_eq!(proxy.store.last("Query").body, of_index("global", pk));
+    }
+    assert_eq!(proxy.store.count("Query"), 3, "the refusal is remembered");
+    proxy.put("c", "1").await;
+    let count = async || proxy.call("Query", of_index("global", "a")).await.body["Count"].clone();
+    eventually("the new item", async || count().await == 1).await;
+}
+
+#[tokio::test]
+async fn a_query_is_fresh_also_if_its_page_is_not_cached() {
+    let proxy = Proxy::start_with(CacheOptions { query_ttl: None, ..fresh() }).await;
+    assert_eq!(proxy.call("Query", query("a")).await.cache(), "bypass");
+    assert_eq!(proxy.store.last("Query").body["ConsistentRead"], true);
+}

@@ -1,0 +1,77 @@
+"""A cache node without a static key signs with the keys of its container's role, and renews them."""
+
+import datetime
+import http.server
+import itertools
+import json
+import os
+import pathlib
+import re
+import signal
+import threading
+
+import pytest
+from caches import until
+from nodes import Program, free_address, over_json
+
+pytestmark = pytest.mark.extended
+
+
+def test_a_node_renews_the_key_of_its_role(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    numbers, signers = itertools.count(), set()
+
+    class Endpoint(http.server.BaseHTTPRequestHandler):
+        """GET is the container's credentials endpoint, and POST the store."""
+
+        def answer(self, status: int, body: object) -> None:
+            text = json.dumps(body).encode()
+            self.send_response(status)
+            self.send_header("content-length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text)
+
+        def do_GET(self) -> None:
+            number, end = next(numbers), datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(seconds=4)
+            key = {"AccessKeyId": f"ROLE{number}", "SecretAccessKey": "secret", "Token": f"token{number}"}
+            self.answer(200, {**key, "Expiration": end.isoformat()})
+
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["content-length"]))
+            signers.add(
+                (*re.findall("Credential=([^/]+)", self.headers["authorization"]), self.headers["x-amz-security-token"])
+            )
+            self.answer(200 if self.path == "/" else 404, {"TableNames": []})
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Endpoint)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    url, listen = f"http://127.0.0.1:{server.server_port}", free_address()
+    client = over_json(f"http://{listen}")
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", url)
+    callers = tmp_path / "credentials.json"
+    callers.write_text(
+        json.dumps({"credentials": [{"accessKeyId": "local", "secretAccessKey": "local", "principal": "app"}]})
+    )
+    flags = [
+        "--upstream",
+        url,
+        "--listen",
+        listen,
+        "--credentials-file",
+        str(callers),
+        "--data-dir",
+        str(tmp_path / "data"),
+    ]
+    cache = Program("cache", [os.environ["STATOR_DAX_PROXY"], "serve", *flags], tmp_path / "cache.log")
+    try:
+        cache.wait_until_ready()
+        until("a second key", lambda: client.list_tables() and len(signers) >= 2)
+    finally:
+        cache.end(signal.SIGKILL)
+        server.shutdown()
+    assert all(token == key.replace("ROLE", "token") for key, token in signers), signers
