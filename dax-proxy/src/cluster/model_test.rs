@@ -546,7 +546,7 @@ fn every_mistake_is_caught() {
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 0),
         (Mistake::SilenceIsConsent, 0),
-        (Mistake::SessionsBeginWithWhatWasHeld, 0),
+        (Mistake::SessionsBeginWithWhatWasHeld, 22),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),
     ] {
