@@ -95,7 +95,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "cli/stator",
         "admin-api audit client console consumer exchange gateway iam kit model parquet policy",
     );
-    check("dax-proxy", "access audit front iam kit lease model policy");
+    check("dax-proxy", "access audit client front iam kit lease model policy");
     check("operator", "admin-api client kit lease model schedule");
     check("tools/xtask", "");
     let node = root().join("storage-node");
