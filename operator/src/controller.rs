@@ -51,8 +51,8 @@ use crate::{
     apply::ConvergeError,
     client::watch_config,
     crd::{
-        Backup, DaxCluster, GlobalTable, Migration, RestGateway, ScheduledBackup, StorageCluster,
-        Table, Trigger,
+        Backup, DaxCluster, GlobalTable, Migration, Reason, RestGateway, ScheduledBackup,
+        StorageCluster, Table, Trigger,
     },
     names::{PAUSED_ANNOTATION, SCHEDULE_LABEL},
     plan::{self, Health},
@@ -113,13 +113,13 @@ impl ReconcileError {
         };
         let (available, reason) = match self {
             Self::Kubernetes(kube::Error::Api(status)) if status.code != 409 => {
-                (is_available, "ApplyFailed")
+                (is_available, Reason::ApplyFailed)
             }
             Self::Kubernetes(_) => return None,
             // Clients would reach somebody else's pods.
-            Self::NameTaken(_) => (false, "NameTaken"),
+            Self::NameTaken(_) => (false, Reason::NameTaken),
             Self::Malformed(_) | Self::Certificates(_) | Self::BrokenSecret { .. } => {
-                (is_available, "ApplyFailed")
+                (is_available, Reason::ApplyFailed)
             }
         };
         Some(Health::Recoverable { available, reason, message })

@@ -43,7 +43,10 @@ pub mod worker;
 use jiff::Timestamp;
 use kube::core::ObjectMeta;
 
-use crate::crd::condition::{self, Condition, Truth};
+use crate::crd::{
+    Reason,
+    condition::{self, Condition, Truth},
+};
 
 /// An Event to publish about an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,8 +80,8 @@ pub enum Health {
     Progressing {
         /// Whether it serves requests meanwhile.
         available: bool,
-        /// The reason of the conditions, one word in CamelCase.
-        reason: &'static str,
+        /// The reason of the conditions.
+        reason: Reason,
         /// What is under way, in words for the user.
         message: String,
     },
@@ -86,8 +89,8 @@ pub enum Health {
     Terminal {
         /// Whether it serves requests nonetheless.
         available: bool,
-        /// The reason of the conditions, one word in CamelCase.
-        reason: &'static str,
+        /// The reason of the conditions.
+        reason: Reason,
         /// What has to change, in words for the user.
         message: String,
     },
@@ -95,8 +98,8 @@ pub enum Health {
     Recoverable {
         /// Whether it serves requests nonetheless.
         available: bool,
-        /// The reason of the conditions, one word in CamelCase.
-        reason: &'static str,
+        /// The reason of the conditions.
+        reason: Reason,
         /// What is wrong, in words for the user.
         message: String,
     },
@@ -186,15 +189,27 @@ impl Health {
         conditions
     }
 
-    /// The reason and the message of the conditions.
-    pub fn words(&self) -> (&'static str, &str) {
+    /// The reason of the conditions.
+    pub fn reason(&self) -> Reason {
         match self {
-            Self::Synced => ("Synced", "the service matches the spec"),
-            Self::Progressing { reason, message, .. }
-            | Self::Terminal { reason, message, .. }
-            | Self::Recoverable { reason, message, .. } => (reason, message),
-            Self::Hibernated { message } => (condition::HIBERNATED, message),
+            Self::Synced => Reason::Synced,
+            Self::Progressing { reason, .. }
+            | Self::Terminal { reason, .. }
+            | Self::Recoverable { reason, .. } => *reason,
+            Self::Hibernated { .. } => Reason::Hibernated,
         }
+    }
+
+    /// The reason and the message, as the conditions have them.
+    pub fn words(&self) -> (&'static str, &str) {
+        let message = match self {
+            Self::Synced => "the service matches the spec",
+            Self::Progressing { message, .. }
+            | Self::Terminal { message, .. }
+            | Self::Recoverable { message, .. }
+            | Self::Hibernated { message } => message,
+        };
+        (self.reason().as_str(), message)
     }
 
     /// The Event for a change: there is one when the status or the reason of `Ready` differs from `before`, or `Degraded` begins.
@@ -246,12 +261,12 @@ pub fn paused(before: &[Condition]) -> Vec<Condition> {
     conditions
 }
 
-const PAUSED: &str = "Paused";
+const PAUSED: &str = Reason::Paused.as_str();
 
 /// The Event for an object that is paused now and was not `before`.
 pub fn pause_event(before: &[Condition]) -> Option<EventDraft> {
     let ready = condition::find(before, condition::READY);
-    let was_paused = ready.is_some_and(|ready| ready.reason.as_deref() == Some(PAUSED));
+    let was_paused = ready.is_some_and(|ready| ready.has_reason(Reason::Paused));
     (!was_paused).then(|| EventDraft::normal(PAUSED, "stator.dev/paused is true"))
 }
 
@@ -269,7 +284,11 @@ mod tests {
 
     #[test]
     fn a_passing_trouble_leaves_synced_unknown() {
-        let health = Health::Recoverable { available: true, reason: "X", message: "x".to_owned() };
+        let health = Health::Recoverable {
+            available: true,
+            reason: Reason::Refused,
+            message: "x".to_owned(),
+        };
         let conditions = health.conditions();
         assert_eq!(find(&conditions, ACK_RESOURCE_SYNCED).unwrap().status, "Unknown");
         assert_eq!(find(&conditions, READY).unwrap().status, "False");
@@ -280,7 +299,11 @@ mod tests {
         let before = Health::Synced.conditions();
         assert_eq!(Health::Synced.transition(&before), None);
         assert_eq!(Health::Synced.transition(&[]).unwrap().reason, "Ready");
-        let trouble = Health::Recoverable { available: true, reason: "X", message: "x".to_owned() };
+        let trouble = Health::Recoverable {
+            available: true,
+            reason: Reason::Refused,
+            message: "x".to_owned(),
+        };
         assert!(trouble.transition(&before).unwrap().warning);
         assert_eq!(trouble.transition(&trouble.conditions()), None);
     }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     children::identity::client_settings,
-    crd::{StorageCluster, access::AccessStatus, condition::AckResourceMetadata},
+    crd::{Reason, StorageCluster, access::AccessStatus, condition::AckResourceMetadata},
     names::StorageNames,
     plan::{
         EventDraft, Health,
@@ -69,7 +69,7 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
         let outcome = match cluster {
             Some(cluster) => Box::pin(converge(cluster, objects, context)).await,
             None => Err(problem(
-                "StorageClusterNotFound",
+                Reason::StorageClusterNotFound,
                 format!("there is no StorageCluster {name} in this namespace"),
             )),
         };
@@ -98,7 +98,7 @@ async fn converge(
 ) -> Result<Outcome, Health> {
     let waiting = |state: &str| Health::Progressing {
         available: false,
-        reason: "WaitingForStorageCluster",
+        reason: Reason::WaitingForStorageCluster,
         message: format!("StorageCluster {} is {state}", cluster.name_any()),
     };
     match cluster_state(cluster) {
@@ -211,7 +211,7 @@ async fn round(
                 let message = format!("{} is being changed", entity.name);
                 outcome.unfinished.entry(entity).or_insert(Health::Progressing {
                     available: true,
-                    reason: "Updating",
+                    reason: Reason::Updating,
                     message,
                 });
             }
@@ -313,18 +313,18 @@ async fn report_all(
     Ok(())
 }
 
-fn problem(reason: &'static str, message: String) -> Health {
+fn problem(reason: Reason, message: String) -> Health {
     Health::Recoverable { available: false, reason, message }
 }
 
 fn apply_failed(error: impl Into<ReconcileError>) -> Health {
     let error = error.into();
-    error.health(false).unwrap_or_else(|| problem("ApplyFailed", error.to_string()))
+    error.health(false).unwrap_or_else(|| problem(Reason::ApplyFailed, error.to_string()))
 }
 
 fn call_failed(error: &ServiceError) -> Health {
     match error {
-        ServiceError::Refused { .. } => problem("Refused", error.to_string()),
-        ServiceError::Unreachable(_) => problem("StorageUnreachable", error.to_string()),
+        ServiceError::Refused { .. } => problem(Reason::Refused, error.to_string()),
+        ServiceError::Unreachable(_) => problem(Reason::StorageUnreachable, error.to_string()),
     }
 }

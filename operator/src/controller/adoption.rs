@@ -8,7 +8,7 @@ use kube::{
 
 use super::{Context, ReconcileError, absence, database::Database, report::report, table};
 use crate::{
-    crd::{Table, TableSpec},
+    crd::{Reason, Table, TableSpec},
     names::StorageNames,
     plan::{
         Health,
@@ -63,14 +63,18 @@ async fn describe(
     adopted: &mut Table,
     context: &Context,
 ) -> Result<Result<TableSpec, Health>, ReconcileError> {
-    let waits = |reason: &'static str, message: String| {
+    let waits = |reason: Reason, message: String| {
         Ok(Err(Health::Recoverable { available: false, reason, message }))
     };
     let annotations = adopted.metadata.annotations.clone().unwrap_or_default();
     let name = match wanted_table(&annotations) {
         Ok(name) => name,
         Err(message) => {
-            return Ok(Err(Health::Terminal { available: false, reason: "InvalidSpec", message }));
+            return Ok(Err(Health::Terminal {
+                available: false,
+                reason: Reason::InvalidSpec,
+                message,
+            }));
         }
     };
     adopted.spec.table_name.clone_from(&name);
@@ -79,21 +83,21 @@ async fn describe(
     let cluster = absence::storage_cluster(adopted, &names, context).await?;
     let Ok(cluster) = cluster else {
         let message = format!("StorageCluster {} is not available", names.cluster);
-        return waits("WaitingForStorageCluster", message);
+        return waits(Reason::WaitingForStorageCluster, message);
     };
     if table::cluster_state(&cluster) != ClusterState::Available {
         return Ok(Err(waiting_for(&cluster)));
     }
     let Some(database) = Database::connect(&cluster, context).await? else {
         let message = format!("Secret {} is missing", names.operator_secret());
-        return waits("WaitingForStorageCluster", message);
+        return waits(Reason::WaitingForStorageCluster, message);
     };
     match database.tables.describe(&adopted.spec).await {
         Ok(Some(table)) => Ok(Ok(spec_of(&name, &table))),
         Ok(None) => waits(
-            "TableNotFound",
+            Reason::TableNotFound,
             format!("there is no table {name} to adopt, and a new one needs a spec"),
         ),
-        Err(error) => waits("StorageUnreachable", error.to_string()),
+        Err(error) => waits(Reason::StorageUnreachable, error.to_string()),
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         security::certificate,
         storage,
     },
-    crd::{DaxCluster, StorageCluster, dax_cluster::DaxClusterStatus},
+    crd::{DaxCluster, Reason, StorageCluster, dax_cluster::DaxClusterStatus},
     names::{DAX_CLUSTER_LABEL, DAX_OPS_PORT, DaxNames},
     observe::{self, AddressedPod},
     plan::{
@@ -123,7 +123,7 @@ async fn prepare(
         Err(error) => return Ok(Err(unresolved(&error))),
     };
     if let Some(message) = client_certificate(cluster, names, context).await? {
-        let reason = "TlsSecretNotUsable";
+        let reason = Reason::TlsSecretNotUsable;
         return Ok(Err(Health::Recoverable { available: false, reason, message }));
     }
     secrets::dax_peer_certificates(names, context).await?;
@@ -194,11 +194,13 @@ async fn silent_pods(pods: &[AddressedPod], context: &Context) -> Vec<(String, S
 fn unresolved(error: &DaxError) -> Health {
     let message = error.to_string();
     match error {
-        DaxError::NoStorageCluster(_) => {
-            Health::Recoverable { available: false, reason: "StorageClusterNotFound", message }
-        }
+        DaxError::NoStorageCluster(_) => Health::Recoverable {
+            available: false,
+            reason: Reason::StorageClusterNotFound,
+            message,
+        },
         DaxError::BadValue { .. } => {
-            Health::Terminal { available: false, reason: "InvalidSpec", message }
+            Health::Terminal { available: false, reason: Reason::InvalidSpec, message }
         }
     }
 }

@@ -13,7 +13,8 @@ use crate::{
     apply::Written,
     children,
     crd::{
-        GlobalTable, StorageCluster, StorageClusterSpec, Table, replication::LocalReplicaStatus,
+        GlobalTable, Reason, StorageCluster, StorageClusterSpec, Table,
+        replication::LocalReplicaStatus,
     },
     names::StorageNames,
     plan::{
@@ -115,7 +116,7 @@ impl<'a> Pass<'a> {
         }
         let is_remote = |region: &&String| local.iter().all(|replica| replica.region != **region);
         if let Some(remote) = wanted.regions.iter().find(is_remote)
-            && health.words().0 == "WaitingForPeer"
+            && health.reason() == Reason::WaitingForPeer
         {
             health.append(&format!(
                 "; if {remote} has no cluster elsewhere, add it to spec.stator.localRegions to run it in this namespace"
@@ -143,7 +144,7 @@ impl<'a> Pass<'a> {
             let message = format!("Table {} has a new spec", replica.table);
             health = Health::Progressing {
                 available: health.is_available(),
-                reason: "WaitingForTable",
+                reason: Reason::WaitingForTable,
                 message,
             };
         }
@@ -160,7 +161,7 @@ impl<'a> Pass<'a> {
             let message = format!("the table in {} is about to join", replica.region);
             return Ok(Health::Progressing {
                 available: true,
-                reason: "UpdatingReplicas",
+                reason: Reason::UpdatingReplicas,
                 message,
             });
         };

@@ -9,7 +9,7 @@ use stator_model::table::GLOBAL_TABLE_VERSION;
 
 use super::{Context, ReconcileError, database::Database, table::cluster_state};
 use crate::{
-    crd::{StorageCluster, Table, replication::LocalReplicaStatus, table::TableStatus},
+    crd::{Reason, StorageCluster, Table, replication::LocalReplicaStatus, table::TableStatus},
     names::StorageNames,
     plan::{
         EventDraft, Health,
@@ -69,7 +69,7 @@ impl Replicator<'_> {
                 "the image of StorageCluster {} is too old for global tables",
                 status.storage_cluster
             );
-            return Ok(Health::Recoverable { available: true, reason: "Refused", message });
+            return Ok(Health::Recoverable { available: true, reason: Reason::Refused, message });
         };
         let plan = plan(wanted, status, &live);
         for change in &plan.changes {
@@ -141,8 +141,8 @@ impl Replicator<'_> {
             Err(Failure::Service(error)) => Ok(Health::Recoverable {
                 available: cluster_state(self.cluster) == ClusterState::Available,
                 reason: match error {
-                    ServiceError::Refused { .. } => "Refused",
-                    ServiceError::Unreachable(_) => "StorageUnreachable",
+                    ServiceError::Refused { .. } => Reason::Refused,
+                    ServiceError::Unreachable(_) => Reason::StorageUnreachable,
                 },
                 message: error.to_string(),
             }),

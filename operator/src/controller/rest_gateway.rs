@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     children::worker::gateway,
-    crd::{RestGateway, Table, rest_gateway::RestGatewayStatus},
+    crd::{Reason, RestGateway, Table, rest_gateway::RestGatewayStatus},
     names::WorkerNames,
     plan::{
         Health,
@@ -72,7 +72,7 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
     };
     let Some(cluster) = workers.cluster(name).await? else {
         return Ok(problem(
-            "StorageClusterNotFound",
+            Reason::StorageClusterNotFound,
             format!("there is no StorageCluster {name} in this namespace"),
         ));
     };

@@ -25,7 +25,7 @@ use crate::{
         secrets::Keys,
         storage::{self, Standing},
     },
-    crd::{StorageCluster, StorageClusterSpec, backup_store::ClusterRestore},
+    crd::{Reason, StorageCluster, StorageClusterSpec, backup_store::ClusterRestore},
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
     observe,
     plan::{
@@ -40,7 +40,7 @@ use crate::{
             was_restored,
         },
         table::LATER,
-        tls::{SECRET_NOT_USABLE, endpoint, without_certificate},
+        tls::{endpoint, without_certificate},
         volumes::class_trouble,
     },
     service::{AdminService, Endpoint, ServiceError},
@@ -88,7 +88,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     let names = StorageNames::of(cluster);
     let served = absence::served_spec(&names, context).await?;
     if let Some(message) = misfit(cluster, served.as_ref(), &names, context).await? {
-        let health = Health::Terminal { available: false, reason: "VolumesDiffer", message };
+        let health = Health::Terminal { available: false, reason: Reason::VolumesDiffer, message };
         let status = cluster.status.clone().unwrap_or_default();
         report(cluster, status, &health, context).await?;
         return Ok(context.again(Some(LATER)));
@@ -103,12 +103,14 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         key_trouble.is_some() && applied.is_none() && known(cluster).is_some_and(has_begun);
     let tls_trouble = Box::pin(tls::converge(cluster, context))
         .await?
-        .map(|message| (SECRET_NOT_USABLE, message));
-    let hold = key_trouble.clone().map(|message| ("MasterKeyNotUsable", message)).or(tls_trouble);
-    let trouble = hold.clone().or_else(|| Some(("BackupStoreNotUsable", store_trouble.clone()?)));
+        .map(|message| (Reason::TlsSecretNotUsable, message));
+    let hold =
+        key_trouble.clone().map(|message| (Reason::MasterKeyNotUsable, message)).or(tls_trouble);
+    let trouble =
+        hold.clone().or_else(|| Some((Reason::BackupStoreNotUsable, store_trouble.clone()?)));
     if let Some((reason, message)) = trouble.filter(|_| is_new || is_key_unknown) {
         let health = match reason {
-            SECRET_NOT_USABLE => without_certificate(cluster, message, context.now()),
+            Reason::TlsSecretNotUsable => without_certificate(cluster, message, context.now()),
             _ => Health::Recoverable { available: false, reason, message },
         };
         report(cluster, before, &health, context).await?;
@@ -326,12 +328,12 @@ async fn bring_back(
     let time = restore.restore_date_time.as_deref().map(str::parse).transpose();
     let (Ok(time), Ok(view)) = (time, &observed.cluster) else {
         let message = "spec.restore.restoreDateTime: is not a valid timestamp".to_owned();
-        plan.health = Health::Terminal { available: true, reason: "InvalidSpec", message };
+        plan.health = Health::Terminal { available: true, reason: Reason::InvalidSpec, message };
         return;
     };
     let ready = observed.pods.iter().find(|pod| pod.is_ready).map(|pod| pod.name.as_str());
     let admin = admin(&observed.object, ready.unwrap_or_default(), keys, context);
-    let (available, reason) = (true, "RestoreRefused");
+    let (available, reason) = (true, Reason::RestoreRefused);
     plan.again = Some(LATER);
     match admin.restore_cluster(&restore.location, time).await {
         Ok(ReturningCluster { tables, .. }) if unfinished(&tables).is_some() => {

@@ -16,7 +16,7 @@ use crate::{
         secrets::{Keys, is_ours, member, secret},
         security::{as_issued, certificate},
     },
-    crd::{StorageCluster, security::ClientTls},
+    crd::{Reason, StorageCluster, security::ClientTls},
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
     plan::{
         Health,
@@ -195,7 +195,7 @@ pub(super) async fn advance(
     if next == tls::stage(cluster) {
         return Ok(());
     }
-    let (available, reason) = (true, "ChangingTls");
+    let (available, reason) = (true, Reason::ChangingTls);
     let mut health =
         Health::Progressing { available, reason, message: "spec.tls is being applied".to_owned() };
     let is_open = match gate {

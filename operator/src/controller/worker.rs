@@ -14,7 +14,7 @@ use crate::{
         owner,
         worker::{self, SecretUse, Workload},
     },
-    crd::StorageCluster,
+    crd::{Reason, StorageCluster},
     names::{STATE_TABLE, WORKER_OPS_PORT, WorkerNames},
     observe::{self, AddressedPod},
     plan::{
@@ -75,7 +75,7 @@ impl<K: Reported> Workers<'_, K> {
         let Self { object, names, context } = self;
         let Some(cluster) = self.cluster(cluster).await? else {
             let message = format!("there is no StorageCluster {cluster} in this namespace");
-            return self.stop(problem("StorageClusterNotFound", message)).await;
+            return self.stop(problem(Reason::StorageClusterNotFound, message)).await;
         };
         let database = match self.connect(&cluster).await? {
             Ok(database) => database,
@@ -151,7 +151,7 @@ impl<K: Reported> Workers<'_, K> {
         }
         let deleting = |message: &str| {
             let message = message.to_owned();
-            Ok(Some(Health::Progressing { available: false, reason: "Deleting", message }))
+            Ok(Some(Health::Progressing { available: false, reason: Reason::Deleting, message }))
         };
         context.kubernetes.remove(&worker::stopped(names)).await?;
         // A worker saves its checkpoints when it stops.
@@ -272,5 +272,8 @@ fn held<K: Reported>(mut health: Health) -> Health {
 }
 
 fn unreadable(error: &ServiceError) -> Health {
-    problem("StatusUnknown", format!("the operator cannot use the table {STATE_TABLE}: {error}"))
+    problem(
+        Reason::StatusUnknown,
+        format!("the operator cannot use the table {STATE_TABLE}: {error}"),
+    )
 }

@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Reason;
+
 // Not the struct of k8s-openapi: that has a schema only with a feature which takes long to build.
 /// One condition of an object, in the form that ACK and `kubectl wait` expect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -104,6 +106,10 @@ impl Condition {
 
     pub fn is_true(&self) -> bool {
         self.status == Truth::True.as_str()
+    }
+
+    pub fn has_reason(&self, reason: Reason) -> bool {
+        self.reason.as_deref() == Some(reason.as_str())
     }
 }
 

@@ -14,10 +14,11 @@ use super::{
     volume_growth::{self, is_less},
     volumes::StorageClassView,
 };
-use crate::{crd::StorageClusterSpec, diff::quantity, size::Size};
-
-/// The reason when a disk fills and the operator can make no room.
-pub const FILLING: &str = "DisksFilling";
+use crate::{
+    crd::{Reason, StorageClusterSpec},
+    diff::quantity,
+    size::Size,
+};
 
 /// Leaves time to grow a volume, and room for the copies that move to new nodes.
 const USED_PERCENT: i32 = 80;
@@ -140,7 +141,11 @@ impl Filling<'_> {
             _ => return before,
         };
         let message = format!("{}: {detail}", self.words(spec));
-        Health::Recoverable { available: before.is_available(), reason: FILLING, message }
+        Health::Recoverable {
+            available: before.is_available(),
+            reason: Reason::DisksFilling,
+            message,
+        }
     }
 
     fn larger_volume(&self, observed: &RoomObservation<'_>) -> RoomStep {

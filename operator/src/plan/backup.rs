@@ -15,13 +15,12 @@ use kube::Resource as _;
 use super::{
     EventDraft, Health,
     deletion::{POLICY_ANNOTATION, Policy},
-    refusal,
     restore::{RestoreReport, split_history},
     table::{LATER, READ_ONLY_ANNOTATION, SOON, annotation, is_read_only, resource_metadata},
     table_changes::ServiceTable,
 };
 use crate::crd::{
-    Backup, StorageCluster, Table,
+    Backup, Reason, StorageCluster, Table,
     backup::{BackupStatorStatus, BackupStatus},
     condition::{ACK_TERMINAL, AVAILABLE, Condition, READY, find},
     table::DEFAULT_STORAGE_CLUSTER,
@@ -45,9 +44,6 @@ const CLOCKS: SignedDuration = SignedDuration::from_secs(60);
 
 /// A request without an answer may still be carried out for so long.
 const IN_FLIGHT: SignedDuration = SignedDuration::from_secs(60);
-
-/// The reason of a backup that was never whole.
-const FAILED: &str = "BackupFailed";
 
 /// A backup, as the database describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -219,7 +215,7 @@ pub fn home(name: &str, cluster: Option<&StorageCluster>) -> Home {
     };
     if cluster.spec.backup.is_none() {
         let message = format!("StorageCluster {name} has no spec.backup, so it keeps no backups");
-        let reason = refusal::NO_STORE;
+        let reason = Reason::NoBackupStore;
         return Home::NotReady(Health::Recoverable { available: false, reason, message });
     }
     if let Some(health) = super::hibernation::of_dependent(cluster) {
@@ -297,24 +293,24 @@ fn request(observed: &BackupObservation) -> BackupPlan {
                 "there is no StorageCluster {} in this namespace",
                 observed.storage_cluster
             );
-            return recoverable("StorageClusterNotFound", message).again(LATER);
+            return recoverable(Reason::StorageClusterNotFound, message).again(LATER);
         }
         Home::NotReady(health) => return report(health.clone()).again(LATER),
         Home::Ready { .. } => (),
     }
     match &observed.service {
         BackupState::Unreachable(why) => {
-            recoverable("StorageUnreachable", why.clone()).again(LATER)
+            recoverable(Reason::StorageUnreachable, why.clone()).again(LATER)
         }
         BackupState::Unknown => {
             let message = "the operator has not queried the database yet".to_owned();
-            recoverable("WaitingForStorageCluster", message).again(LATER)
+            recoverable(Reason::WaitingForStorageCluster, message).again(LATER)
         }
         BackupState::NoTable => {
             let name = table_name(&observed.backup);
             let message =
                 format!("spec.tableName: there is no table {name}, or it is not active yet");
-            recoverable("TableNotFound", message).again(LATER)
+            recoverable(Reason::TableNotFound, message).again(LATER)
         }
         _ if observed.older_sibling.is_some() => {
             let older = observed.older_sibling.as_deref().unwrap_or_default();
@@ -329,7 +325,7 @@ fn request(observed: &BackupObservation) -> BackupPlan {
         BackupState::Missing if is_read_only(&observed.backup) => {
             let message =
                 format!("there is no backup, and {READ_ONLY_ANNOTATION} forbids creating it");
-            recoverable("ReadOnly", message)
+            recoverable(Reason::ReadOnly, message)
         }
         BackupState::Missing => {
             let mut status = status.clone();
@@ -356,7 +352,7 @@ fn follow(observed: &BackupObservation) -> BackupPlan {
                 BackupState::Unreachable(why) => why.clone(),
                 _ => format!("StorageCluster {} is not available", observed.storage_cluster),
             };
-            let reason = "StorageUnreachable";
+            let reason = Reason::StorageUnreachable;
             let health = match &observed.home {
                 Home::NotReady(health @ Health::Hibernated { .. }) => health.clone(),
                 _ => Health::Recoverable { available: false, reason, message },
@@ -408,16 +404,16 @@ fn message(observed: &BackupObservation) -> String {
 }
 
 fn creating(message: String) -> Health {
-    Health::Progressing { available: false, reason: "Creating", message }
+    Health::Progressing { available: false, reason: Reason::Creating, message }
 }
 
 /// The health while a noted request may still take effect. The error that it met, such as a 503, remains the explanation.
 fn unanswered(backup: &Backup) -> Health {
     let ready = backup.status.as_ref().and_then(|status| find(&status.conditions, READY));
-    let failure = ready.filter(|ready| ready.reason.as_deref() == Some(refusal::UNREACHABLE));
+    let failure = ready.filter(|ready| ready.has_reason(Reason::StorageUnreachable));
     match failure.and_then(|failure| failure.message.clone()) {
         Some(message) => {
-            Health::Recoverable { available: false, reason: refusal::UNREACHABLE, message }
+            Health::Recoverable { available: false, reason: Reason::StorageUnreachable, message }
         }
         None => creating("the backup was requested, and the outcome is not known yet".to_owned()),
     }
@@ -429,22 +425,30 @@ fn lacks_files() -> Health {
         "the backup store lacks files of the backup; the StorageCluster's conditions say which";
     Health::Recoverable {
         available: false,
-        reason: "BackupFilesMissing",
+        reason: Reason::BackupFilesMissing,
         message: message.to_owned(),
     }
 }
 
 fn deleted() -> Health {
     let message = "the backup was deleted in the database; delete this object, too";
-    Health::Terminal { available: false, reason: "BackupDeleted", message: message.to_owned() }
+    Health::Terminal {
+        available: false,
+        reason: Reason::BackupDeleted,
+        message: message.to_owned(),
+    }
 }
 
 /// The database forgets a failed backup some time. The object goes on saying why it failed.
 fn last_failure(backup: &Backup) -> Option<Health> {
     let terminal = find(&backup.status.as_ref()?.conditions, ACK_TERMINAL)?;
     let message = terminal.message.clone()?;
-    let is_failure = terminal.is_true() && terminal.reason.as_deref() == Some(FAILED);
-    is_failure.then_some(Health::Terminal { available: false, reason: FAILED, message })
+    let is_failure = terminal.is_true() && terminal.has_reason(Reason::BackupFailed);
+    is_failure.then_some(Health::Terminal {
+        available: false,
+        reason: Reason::BackupFailed,
+        message,
+    })
 }
 
 fn failed(why: Option<&str>) -> Health {
@@ -453,7 +457,7 @@ fn failed(why: Option<&str>) -> Health {
         None => "the backup has failed and left nothing; the log of the storage nodes says why"
             .to_owned(),
     };
-    Health::Terminal { available: false, reason: FAILED, message }
+    Health::Terminal { available: false, reason: Reason::BackupFailed, message }
 }
 
 fn last_status(observed: &BackupObservation) -> BackupStatus {

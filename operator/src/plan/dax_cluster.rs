@@ -8,16 +8,10 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
 };
 
-use super::{
-    EventDraft, Health,
-    dependent::waiting_for,
-    hibernation::HIBERNATING,
-    progress::{self, ROLLING_UPDATE, STARTING},
-    storage_cluster::availability,
-};
+use super::{EventDraft, Health, dependent::waiting_for, progress, storage_cluster::availability};
 use crate::crd::{
-    DaxCluster, StorageCluster,
-    condition::{HIBERNATED, READY, find},
+    DaxCluster, Reason, StorageCluster,
+    condition::{READY, find},
     dax_cluster::DaxClusterStatus,
 };
 use crate::names::{DAX_OPS_PORT, DaxNames};
@@ -80,7 +74,7 @@ pub fn plan(
         progress = Some(follows);
         health
     } else {
-        Health::Recoverable { available, reason: "NodeNotReady", message }
+        Health::Recoverable { available, reason: Reason::NodeNotReady, message }
     };
     let again = match health {
         Health::Synced => PRIMARY_LATER,
@@ -123,7 +117,7 @@ pub fn judge_reach(
     plan.health = match (silent.first(), down) {
         (Some((pod, error)), _) => Health::Recoverable {
             available: plan.status.ready_replicas > silent.len().try_into().unwrap_or(i64::MAX),
-            reason: "Unreachable",
+            reason: Reason::Unreachable,
             message: format!(
                 "{pod} is ready, but does not answer the operator at port {DAX_OPS_PORT}: {error}; \
                  check the pod network of its Kubernetes node"
@@ -143,7 +137,10 @@ pub fn hibernating(object: &DaxCluster, set: &StatefulSet, asleep: Health) -> Da
         pods => {
             let message =
                 format!("its storage cluster hibernates; {pods} cache nodes have yet to stop");
-            (Health::Progressing { available: false, reason: HIBERNATING, message }, Some(LATER))
+            (
+                Health::Progressing { available: false, reason: Reason::Hibernating, message },
+                Some(LATER),
+            )
         }
     };
     let status = DaxClusterStatus {
@@ -157,22 +154,23 @@ pub fn hibernating(object: &DaxCluster, set: &StatefulSet, asleep: Health) -> Da
 }
 
 /// The start or update that is not finished. It is finished when all nodes have been ready once.
-fn under_way(object: &DaxCluster, image: &str, is_rolling: bool) -> Option<&'static str> {
+fn under_way(object: &DaxCluster, image: &str, is_rolling: bool) -> Option<Reason> {
     // The status has an image after the first pass over the StatefulSet.
     let before = object.status.as_ref().filter(|status| status.image.is_some());
     let Some(before) = before else {
-        return Some(STARTING);
+        return Some(Reason::Starting);
     };
     let step = match &before.progress {
         Some(progress) => Some(progress.step.as_str()),
         // An older release has written this status, without progress.
         None => find(&before.conditions, READY).and_then(|ready| ready.reason.as_deref()),
     };
-    if matches!(step, Some(STARTING | HIBERNATING | HIBERNATED)) {
-        return Some(STARTING);
+    let step = step.and_then(Reason::parse);
+    if matches!(step, Some(Reason::Starting | Reason::Hibernating | Reason::Hibernated)) {
+        return Some(Reason::Starting);
     }
-    let begun = is_rolling || !is_same_end(object, image) || step == Some(ROLLING_UPDATE);
-    begun.then_some(ROLLING_UPDATE)
+    let begun = is_rolling || !is_same_end(object, image) || step == Some(Reason::RollingUpdate);
+    begun.then_some(Reason::RollingUpdate)
 }
 
 /// Whether the status was written for the present spec and image.

@@ -11,7 +11,7 @@ use super::{
     },
     table_changes::{ServiceTable, TableChange},
 };
-use crate::crd::Table;
+use crate::crd::{Reason, Table};
 
 /// ACK: `delete` or `retain`, on the object.
 pub const POLICY_ANNOTATION: &str = "services.k8s.aws/deletion-policy";
@@ -63,7 +63,7 @@ pub fn plan(observed: &TableObservation) -> TablePlan {
     }
     match &observed.service {
         ServiceState::Unknown | ServiceState::Unreachable(_) => recoverable(
-            "StorageUnreachable",
+            Reason::StorageUnreachable,
             format!("table {name} can be deleted only while its storage cluster is available"),
         ),
         ServiceState::Missing => {
@@ -113,7 +113,7 @@ fn delete(observed: &TableObservation, table: &ServiceTable) -> TablePlan {
     let table_name = spec.table_name.clone();
     let health = Health::Progressing {
         available: false,
-        reason: "Deleting",
+        reason: Reason::Deleting,
         message: format!("table {table_name} is being deleted"),
     };
     // A replica that is copying or outdated may never become active.
@@ -134,7 +134,7 @@ fn delete(observed: &TableObservation, table: &ServiceTable) -> TablePlan {
         return TablePlan::new(TableStep::Update { table_name, change }, health).again(SOON);
     }
     recoverable(
-        "DeletionProtected",
+        Reason::DeletionProtected,
         format!(
             "table {table_name} has deletion protection; set deletionProtectionEnabled to false, \
              or annotate {POLICY_ANNOTATION}=retain"
@@ -146,7 +146,7 @@ fn release(event: EventDraft) -> TablePlan {
     TablePlan::new(TableStep::RemoveFinalizer, Health::Synced).event(event)
 }
 
-fn recoverable(reason: &'static str, message: String) -> TablePlan {
+fn recoverable(reason: Reason, message: String) -> TablePlan {
     TablePlan::new(TableStep::Report, Health::Recoverable { available: false, reason, message })
         .again(LATER)
 }

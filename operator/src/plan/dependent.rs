@@ -1,17 +1,10 @@
 //! What the state of a storage cluster means for the objects that depend on it.
 
-use super::{
-    Health, hibernation,
-    storage_cluster::{IDENTITY_CHANGED, due_restore},
-    table::ClusterState,
-};
+use super::{Health, hibernation, storage_cluster::due_restore, table::ClusterState};
 use crate::crd::{
-    StorageCluster,
+    Reason, StorageCluster,
     condition::{self, AVAILABLE, DEGRADED},
 };
-
-/// The reason while an object waits for its storage cluster.
-pub const WAITING: &str = "WaitingForStorageCluster";
 
 /// Whether the tables of a cluster can be managed now.
 pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
@@ -26,7 +19,7 @@ pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
         cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
     if let Some(degraded) = condition::find(conditions, DEGRADED)
         && degraded.is_true()
-        && degraded.reason.as_deref() == Some(IDENTITY_CHANGED)
+        && degraded.has_reason(Reason::ClusterIdentityChanged)
     {
         return ClusterState::Degraded(degraded.message.clone().unwrap_or_default());
     }
@@ -46,7 +39,7 @@ pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
 /// The health of an object whose storage cluster does not serve. It is degraded only if the cluster is.
 pub fn waiting_for(cluster: &StorageCluster) -> Health {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
-    let (available, reason) = (false, WAITING);
+    let (available, reason) = (false, Reason::WaitingForStorageCluster);
     let message = format!("StorageCluster {name} is not available");
     match cluster_state(cluster) {
         ClusterState::Hibernating(health) => health,

@@ -13,14 +13,9 @@ use super::{
     storage_cluster::{GroupView, PodView, StorageObservation, first},
 };
 use crate::{
-    crd::{StorageCluster, storage_cluster::UnwellNode},
+    crd::{Reason, StorageCluster, storage_cluster::UnwellNode},
     names::{FENCE_ANNOTATION, HIBERNATION_ANNOTATION, StorageNames},
 };
-
-/// The reason while a node is fenced.
-pub const FENCED: &str = "NodeFenced";
-/// The reason when a node of the annotation is not.
-pub const REFUSED: &str = "FenceRefused";
 
 /// What becomes of the annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +99,7 @@ impl Fences {
         available: bool,
     ) -> Option<Health> {
         if let Some(message) = self.refusal.clone() {
-            return Some(Health::Recoverable { available, reason: REFUSED, message });
+            return Some(Health::Recoverable { available, reason: Reason::FenceRefused, message });
         }
         if self.nodes.is_empty() {
             return None;
@@ -123,7 +118,7 @@ impl Fences {
             "{message}. Updates, repairs and drains wait. To lift the fence: \
              kubectl annotate storagecluster {cluster} {FENCE_ANNOTATION}- --namespace={namespace}"
         );
-        Some(Health::Recoverable { available, reason: FENCED, message })
+        Some(Health::Recoverable { available, reason: Reason::NodeFenced, message })
     }
 }
 

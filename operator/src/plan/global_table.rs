@@ -15,7 +15,7 @@ use super::{
 use crate::{
     children::MANAGED_BY,
     crd::{
-        GlobalTable, StorageCluster, Table, TableSpec,
+        GlobalTable, Reason, StorageCluster, Table, TableSpec,
         condition::{self, AckResourceMetadata, Condition},
         global_table::{GlobalTableStatorStatus, GlobalTableStatus},
         replication::LocalReplicaStatus,
@@ -81,7 +81,7 @@ impl GlobalObservation {
     /// Why the operator applies no part of the manifest.
     pub fn wanted(&self) -> Result<Wanted, Health> {
         let spec = &self.object.spec;
-        let invalid = |message: String| terminal("InvalidSpec", message);
+        let invalid = |message: String| terminal(Reason::InvalidSpec, message);
         let regions = region_names(
             spec.replication_group.iter().map(|replica| replica.region_name.as_deref()),
         )
@@ -99,7 +99,7 @@ impl GlobalObservation {
                 older.name_any(),
                 spec.global_table_name
             );
-            return Err(terminal("TableNameConflict", message));
+            return Err(terminal(Reason::TableNameConflict, message));
         }
         Ok(Wanted {
             table_name: spec.global_table_name.clone(),
@@ -144,7 +144,7 @@ impl GlobalObservation {
                     "the StorageClusters {} and {} are both in Region {region}; each needs its own Region name",
                     one.cluster, other.cluster
                 );
-                return Err(terminal("SameRegion", message));
+                return Err(terminal(Reason::SameRegion, message));
             }
             replicas.extend(found);
         }
@@ -167,7 +167,7 @@ impl GlobalObservation {
             let message = "the objects of the local replica do not exist yet".to_owned();
             return Err(Health::Progressing {
                 available: false,
-                reason: "WaitingForTable",
+                reason: Reason::WaitingForTable,
                 message,
             });
         }
@@ -190,7 +190,8 @@ impl GlobalObservation {
             table.name_any(),
             table.spec.storage_cluster()
         );
-        let waiting = Health::Progressing { available: false, reason: "WaitingForTable", message };
+        let waiting =
+            Health::Progressing { available: false, reason: Reason::WaitingForTable, message };
         Some(waiting.worse(self.table_health(&table.name_any())))
     }
 
@@ -216,7 +217,7 @@ impl GlobalObservation {
                 spec.global_table_name
             ),
         };
-        Health::Recoverable { available: false, reason: "NoLocalReplica", message }
+        Health::Recoverable { available: false, reason: Reason::NoLocalReplica, message }
     }
 
     /// The spec that the operator writes into the `Table` of `replica`. `None` if that is the user's to edit.
@@ -316,7 +317,7 @@ impl GlobalObservation {
     pub fn conflict(&self, cluster: &str, region: &str) -> Option<Health> {
         if let Some(found) = self.cluster(cluster).filter(|found| found.spec.region != region) {
             return Some(terminal(
-                "InvalidSpec",
+                Reason::InvalidSpec,
                 format!("StorageCluster {cluster} is in {}, not in {region}", found.spec.region),
             ));
         }
@@ -326,7 +327,7 @@ impl GlobalObservation {
                 && table.spec.lists_replicas()
         })?;
         Some(terminal(
-            "TableNameConflict",
+            Reason::TableNameConflict,
             format!("Table {} manages the replicas with spec.tableReplicas", rival.name_any()),
         ))
     }
@@ -359,17 +360,16 @@ impl GlobalObservation {
         } else if is(condition::HIBERNATED) {
             Health::Hibernated { message }
         } else if is(condition::ACK_TERMINAL) {
-            Health::Terminal { available, reason: "TableDegraded", message }
+            Health::Terminal { available, reason: Reason::TableDegraded, message }
         } else if is(condition::DEGRADED) {
-            let differs =
-                ready.is_some_and(|ready| ready.reason.as_deref() == Some("ManifestsDiffer"));
+            let differs = ready.is_some_and(|ready| ready.has_reason(Reason::ManifestsDiffer));
             Health::Recoverable {
                 available,
-                reason: if differs { "ManifestsDiffer" } else { "TableDegraded" },
+                reason: if differs { Reason::ManifestsDiffer } else { Reason::TableDegraded },
                 message,
             }
         } else {
-            Health::Progressing { available, reason: "WaitingForTable", message }
+            Health::Progressing { available, reason: Reason::WaitingForTable, message }
         }
     }
 
@@ -415,7 +415,7 @@ impl GlobalObservation {
     }
 }
 
-fn terminal(reason: &'static str, message: String) -> Health {
+fn terminal(reason: Reason, message: String) -> Health {
     Health::Terminal { available: false, reason, message }
 }
 

@@ -7,24 +7,31 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::Health;
-use crate::crd::condition::{AVAILABLE, Condition, DEGRADED, find};
+use crate::crd::{
+    Reason,
+    condition::{AVAILABLE, Condition, DEGRADED, find},
+};
 
 /// Longer than a pod takes to be replaced, and than a DNS cache keeps a name (30 seconds).
 pub const GRACE: Duration = Duration::from_secs(60);
 
 /// The reasons while a pod is replaced, a Service does not lead to its pods yet, or two Regions are being paired.
-const OUTAGES: [&str; 7] = [
-    "StorageUnreachable",
-    "NodeNotReady",
-    "Unreachable",
-    "WorkerNotReady",
-    "StatusUnknown",
-    "PeerUnreachable",
-    "WritesNotReplicated",
+const OUTAGES: [Reason; 7] = [
+    Reason::StorageUnreachable,
+    Reason::NodeNotReady,
+    Reason::Unreachable,
+    Reason::WorkerNotReady,
+    Reason::StatusUnknown,
+    Reason::PeerUnreachable,
+    Reason::WritesNotReplicated,
 ];
 /// The reasons while objects that were applied together appear one by one. An object that was available gets no grace for them.
-const ABSENCES: [&str; 4] =
-    ["StorageClusterNotFound", "TableNotFound", "NoTables", "WaitingForBackup"];
+const ABSENCES: [Reason; 4] = [
+    Reason::StorageClusterNotFound,
+    Reason::TableNotFound,
+    Reason::NoTables,
+    Reason::WaitingForBackup,
+];
 
 /// Whether `health` is a trouble that may still end by itself. `before` are the object's last conditions.
 ///
@@ -55,19 +62,20 @@ pub fn is_recent(condition: &Condition, now: Timestamp) -> bool {
 mod tests {
     use super::*;
 
-    fn trouble(reason: &'static str) -> Health {
+    fn trouble(reason: Reason) -> Health {
         Health::Recoverable { available: false, reason, message: String::new() }
     }
 
     #[test]
     fn only_what_ordinary_events_cause_may_pass() {
-        let (served, degraded) = (Health::Synced.conditions(), trouble("Refused").conditions());
+        let (served, degraded) =
+            (Health::Synced.conditions(), trouble(Reason::Refused).conditions());
         for (reason, before, expected) in [
-            ("StorageUnreachable", served.as_slice(), true),
-            ("StorageUnreachable", &degraded, false),
-            ("StorageClusterNotFound", &[], true),
-            ("StorageClusterNotFound", &served, false),
-            ("NameTaken", &[], false),
+            (Reason::StorageUnreachable, served.as_slice(), true),
+            (Reason::StorageUnreachable, &degraded, false),
+            (Reason::StorageClusterNotFound, &[], true),
+            (Reason::StorageClusterNotFound, &served, false),
+            (Reason::NameTaken, &[], false),
         ] {
             assert_eq!(may_pass(&trouble(reason), before), expected, "{reason}, {before:?}");
         }

@@ -13,14 +13,9 @@ use super::{
     storage_cluster::{SOON, StorageObservation, StoragePlan, status},
 };
 use crate::{
-    crd::{StorageCluster, storage_cluster::StorageClusterStatus},
+    crd::{Reason, StorageCluster, storage_cluster::StorageClusterStatus},
     names::HIBERNATION_ANNOTATION,
 };
-
-/// The reason until the last pod has ended.
-pub const HIBERNATING: &str = "Hibernating";
-/// The reason until all nodes are ready again.
-pub const WAKING: &str = "Waking";
 
 /// Whether the annotation asks for hibernation.
 pub fn is_asked(cluster: &StorageCluster) -> bool {
@@ -41,7 +36,10 @@ pub(super) fn plan(observed: &StorageObservation) -> StoragePlan {
         0 => (hibernated(&observed.object), None),
         pods => {
             let message = format!("{pods} storage nodes have yet to stop");
-            (Health::Progressing { available: false, reason: HIBERNATING, message }, Some(SOON))
+            (
+                Health::Progressing { available: false, reason: Reason::Hibernating, message },
+                Some(SOON),
+            )
         }
     };
     let since = before.hibernating_since.unwrap_or_else(|| format!("{:.0}", observed.now));
@@ -69,7 +67,10 @@ pub(super) fn plan(observed: &StorageObservation) -> StoragePlan {
 pub(super) fn is_waking(cluster: &StorageCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| {
         status.hibernating_since.is_some()
-            || status.progress.as_ref().is_some_and(|progress| progress.step == WAKING)
+            || status
+                .progress
+                .as_ref()
+                .is_some_and(|progress| progress.step == Reason::Waking.as_str())
     })
 }
 
@@ -77,7 +78,7 @@ pub(super) fn is_waking(cluster: &StorageCluster) -> bool {
 pub(super) fn misspelt(cluster: &StorageCluster) -> Option<Health> {
     let word = word(cluster).filter(|word| !["on", "true", "off", "false"].contains(word))?;
     let message = format!("{HIBERNATION_ANNOTATION} is {word:?}, and has to be on or off");
-    Some(Health::Terminal { available: true, reason: "InvalidSpec", message })
+    Some(Health::Terminal { available: true, reason: Reason::InvalidSpec, message })
 }
 
 fn word(cluster: &StorageCluster) -> Option<&str> {
@@ -109,7 +110,7 @@ mod tests {
         let mut observed = observation(world());
         assert_eq!(reason(&mut observed, 0), "Synced");
         annotate(&mut observed, HIBERNATION_ANNOTATION, "on");
-        assert_eq!(reason(&mut observed, 1), HIBERNATING);
+        assert_eq!(reason(&mut observed, 1), "Hibernating");
         observed.pods.clear();
         observed.cluster = Err("no storage node runs".to_owned());
         assert_eq!(reason(&mut observed, 2), "Hibernated");
@@ -121,10 +122,10 @@ mod tests {
         let mut observed = asleep();
         assert_eq!(reason(&mut observed, 90_000), "Hibernated");
         annotate(&mut observed, HIBERNATION_ANNOTATION, "off");
-        assert_eq!(reason(&mut observed, 90_001), WAKING);
+        assert_eq!(reason(&mut observed, 90_001), "Waking");
         (observed.pods, observed.cluster) = (world().pods, world().cluster);
         observed.pods[2].is_ready = false;
-        assert_eq!(reason(&mut observed, 90_010), WAKING);
+        assert_eq!(reason(&mut observed, 90_010), "Waking");
         assert_eq!(reason(&mut observed, 90_610), "ProgressDeadlineExceeded");
         observed.pods[2].is_ready = true;
         assert_eq!(reason(&mut observed, 90_620), "Synced");

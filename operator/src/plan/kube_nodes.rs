@@ -6,9 +6,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Health, storage_cluster::StorageObservation};
-
-/// The reason while a pod is on such a kube node.
-pub const KUBE_NODE_LOST: &str = "KubeNodeLost";
+use crate::crd::Reason;
 
 /// As long as Kubernetes waits before it evicts pods, which is more than a reboot takes.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
@@ -29,5 +27,5 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
             PATIENCE.as_mins()
         ))
     })?;
-    Some(Health::Recoverable { available, reason: KUBE_NODE_LOST, message })
+    Some(Health::Recoverable { available, reason: Reason::KubeNodeLost, message })
 }

@@ -5,23 +5,18 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::Health;
-use crate::crd::condition::Progress;
+use crate::crd::{Reason, condition::Progress};
 
 /// Longer than it takes to pull a large image, or than a node with much data needs to catch up.
 const DEADLINE: Duration = Duration::from_secs(600);
 
-/// The reason until a cluster has been ready for the first time.
-pub const STARTING: &str = "Starting";
-/// The reason while pods are replaced.
-pub const ROLLING_UPDATE: &str = "RollingUpdate";
-
 /// The progress after this pass. `nodes` is the number of finished nodes, `before` the progress towards the same spec.
 ///
 /// Only a new highest number counts as progress, so a node that comes and goes does not extend the deadline.
-pub fn follow(before: Option<&Progress>, step: &str, nodes: i64, now: Timestamp) -> Progress {
+pub fn follow(before: Option<&Progress>, step: Reason, nodes: i64, now: Timestamp) -> Progress {
     match before {
-        Some(before) if before.step == step && before.nodes >= nodes => before.clone(),
-        _ => Progress { step: step.to_owned(), nodes, since: format!("{now:.0}") },
+        Some(before) if before.step == step.as_str() && before.nodes >= nodes => before.clone(),
+        _ => Progress { step: step.to_string(), nodes, since: format!("{now:.0}") },
     }
 }
 
@@ -33,7 +28,7 @@ pub fn judge(health: Health, progress: &Progress, now: Timestamp) -> Health {
         Health::Progressing { available, message, .. } if lasts >= DEADLINE => {
             Health::Recoverable {
                 available,
-                reason: "ProgressDeadlineExceeded",
+                reason: Reason::ProgressDeadlineExceeded,
                 message: format!(
                     "{} has made no progress for {} minutes: {message}",
                     progress.step,
@@ -54,7 +49,7 @@ mod tests {
     }
 
     fn progressing() -> Health {
-        Health::Progressing { available: true, reason: STARTING, message: "x".to_owned() }
+        Health::Progressing { available: true, reason: Reason::Starting, message: "x".to_owned() }
     }
 
     fn check(progress: &Progress, seconds: i64, reason: &str) {
@@ -64,23 +59,23 @@ mod tests {
 
     #[test]
     fn only_more_nodes_than_ever_are_progress() {
-        let first = follow(None, STARTING, 0, at(0));
-        check(&first, 599, STARTING);
+        let first = follow(None, Reason::Starting, 0, at(0));
+        check(&first, 599, "Starting");
         check(&first, 600, "ProgressDeadlineExceeded");
-        let second = follow(Some(&first), STARTING, 1, at(500));
-        check(&second, 700, STARTING);
+        let second = follow(Some(&first), Reason::Starting, 1, at(500));
+        check(&second, 700, "Starting");
         // The node goes and comes again.
-        let third = follow(Some(&second), STARTING, 0, at(600));
-        let fourth = follow(Some(&third), STARTING, 1, at(900));
+        let third = follow(Some(&second), Reason::Starting, 0, at(600));
+        let fourth = follow(Some(&third), Reason::Starting, 1, at(900));
         assert_eq!(fourth, second);
         check(&fourth, 1_100, "ProgressDeadlineExceeded");
-        let other = follow(Some(&fourth), ROLLING_UPDATE, 0, at(1_100));
-        check(&other, 1_100, STARTING);
+        let other = follow(Some(&fourth), Reason::RollingUpdate, 0, at(1_100));
+        check(&other, 1_100, "Starting");
     }
 
     #[test]
     fn what_is_no_progress_has_no_deadline() {
-        let progress = follow(None, STARTING, 0, at(0));
+        let progress = follow(None, Reason::Starting, 0, at(0));
         assert_eq!(judge(Health::Synced, &progress, at(9_000)), Health::Synced);
     }
 }

@@ -8,23 +8,16 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{
-    Health,
-    dependent::WAITING,
-    grace,
+    Health, grace,
     table::{LATER, MUCH_LATER},
 };
 use crate::{
     crd::{
-        StorageCluster,
+        Reason, StorageCluster,
         condition::{BACKUPS_DEGRADED, DEGRADED, PROGRESSING, READY, find},
     },
     service::ServiceError,
 };
-
-/// The reason while the database does not answer, or asks to try again.
-pub const UNREACHABLE: &str = "StorageUnreachable";
-/// The reason while the storage cluster has no `spec.backup`.
-pub const NO_STORE: &str = "NoBackupStore";
 
 /// What a request depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +43,7 @@ pub fn health(
     let available = matches!(planned, Health::Progressing { available: true, .. });
     let recoverable = |reason, message| Health::Recoverable { available, reason, message };
     let (ServiceError::Refused { .. }, Some(cluster)) = (error, cluster) else {
-        return recoverable(UNREACHABLE, error.to_string());
+        return recoverable(Reason::StorageUnreachable, error.to_string());
     };
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let status = cluster.status.as_ref();
@@ -58,7 +51,10 @@ pub fn health(
     let is_invalid = error.is("ValidationException");
     let needs_store = matches!(needs, Needs::Store | Needs::ManifestAndStore);
     if is_invalid && needs_store && cluster.spec.backup.is_none() {
-        return recoverable(NO_STORE, format!("StorageCluster {name} has no spec.backup: {error}"));
+        return recoverable(
+            Reason::NoBackupStore,
+            format!("StorageCluster {name} has no spec.backup: {error}"),
+        );
     }
     let is_changing = holds(PROGRESSING).is_some()
         || status.and_then(|status| status.observed_generation) != cluster.metadata.generation;
@@ -69,13 +65,17 @@ pub fn health(
         let message = format!(
             "waiting until StorageCluster {name} has been changed; until then it answers {error}"
         );
-        return Health::Progressing { available, reason: WAITING, message };
+        return Health::Progressing {
+            available,
+            reason: Reason::WaitingForStorageCluster,
+            message,
+        };
     }
     let is_well = holds(DEGRADED).is_none() && !(needs_store && holds(BACKUPS_DEGRADED).is_some());
     if is_invalid && is_well && matches!(needs, Needs::Manifest | Needs::ManifestAndStore) {
-        return Health::Terminal { available, reason: "Refused", message: error.to_string() };
+        return Health::Terminal { available, reason: Reason::Refused, message: error.to_string() };
     }
-    recoverable("Refused", error.to_string())
+    recoverable(Reason::Refused, error.to_string())
 }
 
 /// When to repeat a refused request that is noted in the status each time.
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_refusal_is_terminal_only_if_the_cluster_is_not_to_blame() {
-        let (reason, message) = ("X", String::new);
+        let (reason, message) = (Reason::Refused, String::new);
         let well = Health::Synced.conditions();
         let rolling =
             Health::Progressing { available: true, reason, message: message() }.conditions();

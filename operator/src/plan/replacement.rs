@@ -15,12 +15,7 @@ use super::{
     rollout::is_outdated,
     storage_cluster::{ClusterView, NodeView, StorageObservation},
 };
-use crate::crd::storage_cluster::NodeReplacement;
-
-/// The reason while a node gets its copies.
-pub const REPLACING: &str = "ReplacingNode";
-/// The reason when a person has to do something about a volume.
-pub const VOLUME_LOST: &str = "VolumeLost";
+use crate::crd::{Reason, storage_cluster::NodeReplacement};
 
 /// After this time without another complete group, somebody should look. A group with much data takes a while.
 const DEADLINE: Duration = Duration::from_secs(3_600);
@@ -44,8 +39,9 @@ pub(super) fn due(observed: &StorageObservation) -> Option<&str> {
 
 /// The health of a cluster with a lost volume; nothing if there is none.
 pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<Health> {
-    let trouble = |message| Health::Recoverable { available, reason: VOLUME_LOST, message };
-    let progress = |message| Health::Progressing { available, reason: REPLACING, message };
+    let trouble = |message| Health::Recoverable { available, reason: Reason::VolumeLost, message };
+    let progress =
+        |message| Health::Progressing { available, reason: Reason::ReplacingNode, message };
     if let Some(NodeView { name, reason, .. }) = lost(observed) {
         let why = reason.as_deref().unwrap_or("it does not vote");
         return Some(match obstacle(observed, name) {
@@ -132,7 +128,7 @@ pub fn refused(
             "storage node {node} has to be replaced, and the others run a release that cannot do it: update spec.image"
         ),
     };
-    Health::Recoverable { available, reason: VOLUME_LOST, message }
+    Health::Recoverable { available, reason: Reason::VolumeLost, message }
 }
 
 fn cannot_replace_nodes(cluster: &ClusterView) -> bool {

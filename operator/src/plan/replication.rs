@@ -13,7 +13,7 @@ use stator_admin_api::{
 
 use super::{Health, table::READ_ONLY_ANNOTATION};
 use crate::{
-    crd::{StorageCluster, Table, replication::LocalReplicaStatus},
+    crd::{Reason, StorageCluster, Table, replication::LocalReplicaStatus},
     names::StorageNames,
 };
 
@@ -86,7 +86,7 @@ pub fn plan(
             );
             return idle(
                 status,
-                Health::Terminal { available: true, reason: "SameRegion", message },
+                Health::Terminal { available: true, reason: Reason::SameRegion, message },
             );
         }
         // The table may have been restored. The storage nodes detect that, and wait for a rejoin.
@@ -101,11 +101,11 @@ pub fn plan(
         _ if wanted.is_read_only => {
             let message =
                 format!("the replicas differ, and {READ_ONLY_ANNOTATION} forbids changing them");
-            Health::Recoverable { available: true, reason: "ReadOnly", message }
+            Health::Recoverable { available: true, reason: Reason::ReadOnly, message }
         }
         _ => Health::Progressing {
             available: true,
-            reason: "UpdatingReplicas",
+            reason: Reason::UpdatingReplicas,
             message: "the operator is changing the replicas".to_owned(),
         },
     };

@@ -19,15 +19,6 @@ use crate::{crd::storage_cluster::Resize, names::StorageNames, size::Size};
 pub use self::report::{accepted, refused};
 pub(super) use self::report::{copying, follow, pending, too_early, under_way};
 
-/// The reason until all new nodes have joined.
-pub const ADDING: &str = "AddingNodes";
-/// The reason while the cluster makes the copies that it could not have with fewer nodes.
-pub const COPYING: &str = "MakingCopies";
-/// The reason while a node leaves.
-pub const REMOVING: &str = "RemovingNode";
-/// The reason when the number of nodes cannot change.
-pub const REFUSED: &str = "ResizeRefused";
-
 /// A cluster of more nodes than one has at least so many, and each replica group has so many copies.
 pub(super) const COPIES: usize = 3;
 /// The format level that lets nodes come and go.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     crd::{
-        Backup, ScheduledBackup, Table,
+        Backup, Reason, ScheduledBackup, Table,
         backup::{BackupSpec, BackupStator},
         condition::{Condition, DEGRADED, find},
         scheduled_backup::{ScheduledBackupStatus, TableSelector, TimetableStatus},
@@ -86,7 +86,7 @@ fn refuse(observed: &ScheduleObservation, message: String) -> SchedulePlan {
     SchedulePlan {
         create: Vec::new(),
         discard: Vec::new(),
-        health: Health::Terminal { available: false, reason: "InvalidSpec", message },
+        health: Health::Terminal { available: false, reason: Reason::InvalidSpec, message },
         status,
         events: Vec::new(),
         again: None,
@@ -214,7 +214,7 @@ fn awaited_table(observed: &ScheduleObservation) -> Option<Health> {
     };
     let name = selected_tables(observed, is_coming).ok()?.pop_first()?;
     let message = format!("table {name} is not created yet");
-    Some(Health::Progressing { available: false, reason: "WaitingForTable", message })
+    Some(Health::Progressing { available: false, reason: Reason::WaitingForTable, message })
 }
 
 /// The names of the tables, from the list and by the labels of those `Table` objects that count.
@@ -323,7 +323,7 @@ fn oldest(
 fn health(tables: &BTreeSet<String>, backups: &ByTable<'_>) -> Health {
     if tables.is_empty() {
         let message = "no table is selected: there is no Table object with these labels in the storage cluster";
-        let (reason, message) = ("NoTables", message.to_owned());
+        let (reason, message) = (Reason::NoTables, message.to_owned());
         return Health::Recoverable { available: false, reason, message };
     }
     let last = backups.values().filter_map(|of_table| of_table.iter().max_by_key(|it| it.time));
@@ -340,7 +340,7 @@ fn health(tables: &BTreeSet<String>, backups: &ByTable<'_>) -> Health {
         1 => format!("Backup {name}: {trouble}"),
         count => format!("Backup {name}: {trouble} (and {} more)", count - 1),
     };
-    Health::Recoverable { available: true, reason: "BackupFailed", message }
+    Health::Recoverable { available: true, reason: Reason::BackupFailed, message }
 }
 
 fn events(create: &[Backup], discard: &[Backup]) -> Vec<EventDraft> {

@@ -14,18 +14,16 @@ use super::{
     encryption::{self, EncryptionView},
     fence::{self, FenceStep},
     founding::{self, FoundingView},
-    hibernation::{self, WAKING},
-    kube_nodes,
-    progress::{self, ROLLING_UPDATE, STARTING},
-    replacement::{self, REPLACING, StrandedPod},
-    resize::{self, ADDING, COPYING, REMOVING, ResizeStep},
+    hibernation, kube_nodes, progress,
+    replacement::{self, StrandedPod},
+    resize::{self, ResizeStep},
     rollout::{self, RolloutStep},
     spread::{self, Spread},
     tls,
 };
 use crate::{
     crd::{
-        StorageCluster,
+        Reason, StorageCluster,
         backup_store::ClusterRestore,
         condition::{AVAILABLE, Progress, READY, find},
         storage_cluster::{StorageClusterStatus, UnwellNode},
@@ -34,13 +32,9 @@ use crate::{
     size::Size,
 };
 
-use self::patience::RECOVERING;
 pub use self::store::{
     ReturningCluster, ReturningTable, accepted, due_restore, location, unfinished, was_restored,
 };
-
-/// The reason of a cluster whose volumes belong to another one than before.
-pub const IDENTITY_CHANGED: &str = "ClusterIdentityChanged";
 
 /// After this time a cluster that is changing is checked again.
 pub const SOON: Duration = Duration::from_secs(1);
@@ -226,7 +220,7 @@ pub struct StoragePlan {
 
 impl StoragePlan {
     /// Keeps the pods that run, because a new one might lack a Secret.
-    pub fn hold(&mut self, reason: &'static str, message: String) {
+    pub fn hold(&mut self, reason: Reason, message: String) {
         // A pod that does not run may be waiting for a Secret that the template no longer names.
         if !matches!(self.rollout, RolloutStep::DeletePod { .. }) {
             self.rollout = RolloutStep::Wait(message.clone());
@@ -264,7 +258,7 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
     }
     let unwell = unwell_nodes(observed, &fences.nodes);
     let health = match health(observed, &rollout, &unwell) {
-        changed @ Health::Terminal { reason: IDENTITY_CHANGED, .. } => changed,
+        changed @ Health::Terminal { reason: Reason::ClusterIdentityChanged, .. } => changed,
         other => fences.health(observed, &unwell, other.is_available()).unwrap_or(other),
     };
     // Tables that return before the cluster has its key would be written in plain text first.
@@ -289,18 +283,19 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         fenced_nodes: fences.nodes,
         ..status(observed, unwell)
     };
-    let has_own_progress = |reason: &str| {
-        [REPLACING, RECOVERING].contains(&reason)
-            || (status.resize.is_some() && [REMOVING, COPYING].contains(&reason))
+    let has_own_progress = |reason: Reason| {
+        [Reason::ReplacingNode, Reason::Recovering].contains(&reason)
+            || (status.resize.is_some()
+                && [Reason::RemovingNode, Reason::MakingCopies].contains(&reason))
     };
     let health = match &health {
-        Health::Progressing { reason, .. } if has_own_progress(reason) => health,
+        Health::Progressing { reason, .. } if has_own_progress(*reason) => health,
         Health::Progressing { reason, .. } => {
             let done = |pod: &&PodView| {
                 pod.is_ready && !pod.is_terminating && !rollout::is_outdated(pod, &observed.sets)
             };
             let nodes = count(observed, &done);
-            let progress = progress::follow(known_progress(observed), reason, nodes, observed.now);
+            let progress = progress::follow(known_progress(observed), *reason, nodes, observed.now);
             let health = progress::judge(health, &progress, observed.now);
             status.progress = Some(progress);
             health
@@ -372,7 +367,7 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     let cluster = match &observed.cluster {
         Ok(cluster) => cluster,
         Err(_) if !bootstrapped_before || is_waking => {
-            let reason = if bootstrapped_before { WAKING } else { STARTING };
+            let reason = if bootstrapped_before { Reason::Waking } else { Reason::Starting };
             let message =
                 format!("waiting for {} storage nodes: {}", observed.present.len(), first(unwell));
             return Health::Progressing { available: false, reason, message };
@@ -380,7 +375,11 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
         Err(why) => return silence(observed, why),
     };
     if let Some(other) = identity_changed(observed, cluster) {
-        return Health::Terminal { available: true, reason: IDENTITY_CHANGED, message: other };
+        return Health::Terminal {
+            available: true,
+            reason: Reason::ClusterIdentityChanged,
+            message: other,
+        };
     }
     let leaderless = cluster.groups.iter().filter(|group| group.leader.is_none()).count();
     let available = !cluster.groups.is_empty()
@@ -405,19 +404,23 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
             RolloutStep::Done => String::new(),
         };
         // A cluster that has not served since its start has no outage.
-        let start =
-            under_way(observed).filter(|step| !available && [STARTING, WAKING].contains(step));
-        return Health::Progressing { available, reason: start.unwrap_or(ROLLING_UPDATE), message };
+        let start = under_way(observed)
+            .filter(|step| !available && [Reason::Starting, Reason::Waking].contains(step));
+        return Health::Progressing {
+            available,
+            reason: start.unwrap_or(Reason::RollingUpdate),
+            message,
+        };
     }
     let behind = cluster.groups.iter().filter(|group| lacks_a_copy(group, cluster)).count();
     let (trouble, message) = if !unwell.is_empty() {
         let groups =
             (leaderless > 0).then(|| format!("; {leaderless} replica groups have no leader"));
-        ("NodeNotReady", first(unwell) + &groups.unwrap_or_default())
+        (Reason::NodeNotReady, first(unwell) + &groups.unwrap_or_default())
     } else if leaderless > 0 {
-        ("NoLeader", format!("{leaderless} replica groups have no leader"))
+        (Reason::NoLeader, format!("{leaderless} replica groups have no leader"))
     } else if behind > 0 {
-        ("UnderReplicated", format!("{behind} replica groups have a lagging replica"))
+        (Reason::UnderReplicated, format!("{behind} replica groups have a lagging replica"))
     } else {
         return resize::pending(observed, rollout, available)
             .or_else(|| resize::copying(observed, available))
@@ -426,10 +429,10 @@ fn health(observed: &StorageObservation, rollout: &RolloutStep, unwell: &[Unwell
     match under_way(observed) {
         Some(reason) => Health::Progressing { available, reason, message },
         None if !bootstrapped_before => {
-            Health::Progressing { available, reason: STARTING, message }
+            Health::Progressing { available, reason: Reason::Starting, message }
         }
         None if patience::is_brief(observed, unwell, available) => {
-            Health::Progressing { available, reason: RECOVERING, message }
+            Health::Progressing { available, reason: Reason::Recovering, message }
         }
         None => Health::Recoverable { available, reason: trouble, message },
     }
@@ -442,11 +445,11 @@ fn silence(observed: &StorageObservation, why: &str) -> Health {
     if let Some(health) = cause.or_else(|| kube_nodes::health(observed, available)) {
         return health;
     }
-    if observed.present.len() == 1 && under_way(observed) == Some(ROLLING_UPDATE) {
+    if observed.present.len() == 1 && under_way(observed) == Some(Reason::RollingUpdate) {
         let message = format!("rolling update: the only storage node restarts: {why}");
-        return Health::Progressing { available, reason: ROLLING_UPDATE, message };
+        return Health::Progressing { available, reason: Reason::RollingUpdate, message };
     }
-    Health::Recoverable { available, reason: "Unreachable", message: why.to_owned() }
+    Health::Recoverable { available, reason: Reason::Unreachable, message: why.to_owned() }
 }
 
 fn rollback(
@@ -465,7 +468,7 @@ fn rollback(
             ". Keep all volumes, and run: kubectl stator choose-state --namespace={namespace} --cluster={name}"
         );
     }
-    Some(Health::Recoverable { available, reason: "VolumeRolledBack", message })
+    Some(Health::Recoverable { available, reason: Reason::VolumeRolledBack, message })
 }
 
 /// A node with damaged data stays ready, and repairs itself if it can.
@@ -477,7 +480,7 @@ fn damage(observed: &StorageObservation) -> Option<Health> {
             node.damage.as_ref()?
         ))
     })?;
-    Some(Health::Recoverable { available: true, reason: "DataDamaged", message })
+    Some(Health::Recoverable { available: true, reason: Reason::DataDamaged, message })
 }
 
 /// Whether a copy of a group is away or outdated. While copies move from node to node, the group has them all.
@@ -497,9 +500,9 @@ pub(super) fn first(unwell: &[UnwellNode]) -> String {
 }
 
 /// The start or update that is not finished. While its last node is starting, that node is no problem.
-fn under_way(observed: &StorageObservation) -> Option<&'static str> {
+fn under_way(observed: &StorageObservation) -> Option<Reason> {
     if hibernation::is_waking(&observed.object) {
-        return Some(WAKING);
+        return Some(Reason::Waking);
     }
     let status = observed.object.status.as_ref()?;
     let before = match &status.progress {
@@ -507,7 +510,9 @@ fn under_way(observed: &StorageObservation) -> Option<&'static str> {
         // An older release has written this status, without progress.
         None => find(&status.conditions, READY)?.reason.as_deref()?,
     };
-    [STARTING, ROLLING_UPDATE, ADDING].into_iter().find(|reason| *reason == before)
+    [Reason::Starting, Reason::RollingUpdate, Reason::AddingNodes]
+        .into_iter()
+        .find(|reason| reason.as_str() == before)
 }
 
 /// The storage nodes generate the cluster's id. The operator copies it into the status, and reports when they show another one,

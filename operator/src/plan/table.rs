@@ -26,7 +26,7 @@ use super::{
     table_scaling,
 };
 use crate::crd::{
-    StorageClusterSpec,
+    Reason, StorageClusterSpec,
     table::{DEFAULT_STORAGE_CLUSTER, Table, TableRestoreStatus, TableSpec},
 };
 
@@ -242,7 +242,7 @@ fn default_dax_is_due(observed: &TableObservation) -> bool {
 /// Finds reasons that no retry can solve. The operator then does nothing, not even a part of the spec.
 fn refuse(observed: &TableObservation) -> Option<TablePlan> {
     let spec = &observed.table.spec;
-    let terminal = |reason: &'static str, message: String| {
+    let terminal = |reason: Reason, message: String| {
         let available = matches!(&observed.service, ServiceState::Present(table) if is_serving(table))
             && observed.older_sibling.is_none();
         let plan =
@@ -254,11 +254,11 @@ fn refuse(observed: &TableObservation) -> Option<TablePlan> {
     };
     let violations = violations(spec);
     if !violations.is_empty() {
-        return terminal("InvalidSpec", violations.join("; "));
+        return terminal(Reason::InvalidSpec, violations.join("; "));
     }
     if let Some(older) = &observed.older_sibling {
         return terminal(
-            "TableNameConflict",
+            Reason::TableNameConflict,
             format!(
                 "spec.tableName: the older Table {older} of this namespace already manages {}",
                 spec.table_name
@@ -268,19 +268,19 @@ fn refuse(observed: &TableObservation) -> Option<TablePlan> {
     let unsupported = unsupported(spec);
     if !unsupported.is_empty() {
         return terminal(
-            "UnsupportedField",
+            Reason::UnsupportedField,
             format!("{}: not supported by this version", unsupported.join(", ")),
         );
     }
     match &observed.service {
         ServiceState::Present(table) => restore::refuse(observed)
-            .or_else(|| mismatch(spec, table).and_then(|message| terminal("TableDiffers", message))),
+            .or_else(|| mismatch(spec, table).and_then(|message| terminal(Reason::TableDiffers, message))),
         // A restored table brings its throughput along.
         ServiceState::Missing
             if lacks_throughput(spec) && observed.restore.is_none() && !is_read_only(&observed.table) =>
         {
             terminal(
-                "InvalidSpec",
+                Reason::InvalidSpec,
                 "spec.provisionedThroughput: required unless billingMode is PAY_PER_REQUEST (the default is PROVISIONED)"
                     .to_owned(),
             )
@@ -301,7 +301,7 @@ fn prepare(observed: &TableObservation) -> Option<TablePlan> {
         ClusterState::Degraded(why) => {
             let health = Health::Recoverable {
                 available: false,
-                reason: "WaitingForStorageCluster",
+                reason: Reason::WaitingForStorageCluster,
                 message: format!("StorageCluster {cluster}: {why}"),
             };
             Some(TablePlan::new(TableStep::Report, health).again(LATER))
@@ -317,8 +317,11 @@ fn without_cluster(observed: &TableObservation, absence: &Absence) -> TablePlan 
     let cluster = observed.table.spec.storage_cluster();
     let namespace = observed.table.metadata.namespace.as_deref();
     let not_found = |message: String| {
-        let health =
-            Health::Recoverable { available: false, reason: "StorageClusterNotFound", message };
+        let health = Health::Recoverable {
+            available: false,
+            reason: Reason::StorageClusterNotFound,
+            message,
+        };
         TablePlan::new(TableStep::Report, health).again(LATER)
     };
     match absence.verdict(cluster, namespace.unwrap_or_default(), &observed.defaults) {
@@ -338,7 +341,7 @@ fn without_cluster(observed: &TableObservation, absence: &Absence) -> TablePlan 
 }
 
 fn waiting(message: String) -> Health {
-    Health::Progressing { available: false, reason: "WaitingForStorageCluster", message }
+    Health::Progressing { available: false, reason: Reason::WaitingForStorageCluster, message }
 }
 
 /// Creates or changes the table until it matches its manifest.
@@ -355,7 +358,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
         ServiceState::Unreachable(why) => {
             let health = Health::Recoverable {
                 available: false,
-                reason: "StorageUnreachable",
+                reason: Reason::StorageUnreachable,
                 message: why.clone(),
             };
             TablePlan::new(TableStep::Report, health).again(LATER)
@@ -363,7 +366,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
         ServiceState::Missing if read_only => {
             let health = Health::Recoverable {
                 available: false,
-                reason: "TableNotFound",
+                reason: Reason::TableNotFound,
                 message: format!(
                     "there is no table {name}, and {READ_ONLY_ANNOTATION} forbids creating it"
                 ),
@@ -376,7 +379,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
             }
             let health = Health::Progressing {
                 available: false,
-                reason: "Creating",
+                reason: Reason::Creating,
                 message: format!("table {name} is being created"),
             };
             TablePlan::new(TableStep::Create(Box::new(spec.clone())), health).again(SOON)
@@ -384,7 +387,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
         ServiceState::Present(table) if table.status == "INACCESSIBLE_ENCRYPTION_CREDENTIALS" => {
             let message = format!("table {name} is closed until its key is accessible again");
             let health =
-                Health::Recoverable { available: false, reason: "KeyInaccessible", message };
+                Health::Recoverable { available: false, reason: Reason::KeyInaccessible, message };
             TablePlan::new(TableStep::Report, health).service(table).again(LATER)
         }
         ServiceState::Present(table)
@@ -398,7 +401,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
             }
             let health = Health::Progressing {
                 available: is_serving(table),
-                reason: "TableNotActive",
+                reason: Reason::TableNotActive,
                 message: format!("table {name} is {}", table.status),
             };
             let global = observed.global.as_ref();
@@ -443,7 +446,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         None if waits_for.is_some() => {
             let health = Health::Progressing {
                 available: true,
-                reason: "Updating",
+                reason: Reason::Updating,
                 message: waits_for.unwrap_or_default(),
             };
             TablePlan::new(TableStep::Report, health).again(SOON)
@@ -452,7 +455,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         Some(change) if read_only => {
             let health = Health::Recoverable {
                 available: true,
-                reason: "ReadOnly",
+                reason: Reason::ReadOnly,
                 message: format!(
                     "spec.{} differs, and {READ_ONLY_ANNOTATION} forbids changing it",
                     change.field()
@@ -463,7 +466,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
         Some(change) => {
             let health = Health::Progressing {
                 available: true,
-                reason: "Updating",
+                reason: Reason::Updating,
                 message: format!("{} of table {name} is being changed", change.field()),
             };
             TablePlan::new(TableStep::Update { table_name: name.clone(), change }, health)
@@ -481,8 +484,8 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
 /// The health once the operator has nothing left to change. `differences` are those to other Regions.
 fn settled(spec: &TableSpec, table: &ServiceTable, differences: &[String]) -> Health {
     let (reason, message) = match table_scaling::conflict(spec, table) {
-        _ if !differences.is_empty() => ("ManifestsDiffer", differences.join("; ")),
-        Some(conflict) => ("ScalingConflict", conflict),
+        _ if !differences.is_empty() => (Reason::ManifestsDiffer, differences.join("; ")),
+        Some(conflict) => (Reason::ScalingConflict, conflict),
         None => return Health::Synced,
     };
     Health::Recoverable { available: true, reason, message }

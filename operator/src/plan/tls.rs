@@ -17,10 +17,10 @@ use rustls::{
 use serde_json::Value;
 use stator_kit::tls::CertificateFacts;
 
-use super::{Health, progress::STARTING, storage_cluster::has_formed};
+use super::{Health, storage_cluster::has_formed};
 use crate::{
     crd::{
-        StorageCluster,
+        Reason, StorageCluster,
         security::{TlsStage, TlsStatus},
     },
     names::StorageNames,
@@ -31,9 +31,6 @@ pub const PROPAGATION: Duration = Duration::from_secs(300);
 
 /// How long a new cluster waits for cert-manager before it is `Degraded`.
 const ISSUING: SignedDuration = SignedDuration::from_mins(2);
-
-/// The reason while the certificate is missing or invalid.
-pub const SECRET_NOT_USABLE: &str = "TlsSecretNotUsable";
 
 /// Why cert-manager has not issued a `Certificate`, in its words. A failure is in `Issuing`; `Ready` then only says that there is no Secret.
 pub fn holdup(certificate: &Value) -> Option<String> {
@@ -52,9 +49,9 @@ pub fn without_certificate(cluster: &StorageCluster, message: String, now: Times
     let has_issuer = cluster.spec.tls.as_ref().is_some_and(|tls| tls.issuer_ref.is_some());
     let created = cluster.metadata.creation_timestamp.as_ref();
     if has_issuer && created.is_some_and(|created| now.duration_since(created.0) < ISSUING) {
-        return Health::Progressing { available: false, reason: STARTING, message };
+        return Health::Progressing { available: false, reason: Reason::Starting, message };
     }
-    Health::Recoverable { available: false, reason: SECRET_NOT_USABLE, message }
+    Health::Recoverable { available: false, reason: Reason::TlsSecretNotUsable, message }
 }
 
 /// What the spec asks for. `None` is plain text only.

@@ -8,12 +8,11 @@ use super::{
     absence::VolumeView,
     volumes::{StorageClassView, class_of},
 };
-use crate::{children::storage::LiveSet, crd::StorageClusterSpec, diff::quantity};
-
-/// The reason while volumes grow.
-pub const GROWING: &str = "GrowingVolumes";
-/// The reason when they cannot.
-pub const CANNOT_GROW: &str = "VolumesCannotGrow";
+use crate::{
+    children::storage::LiveSet,
+    crd::{Reason, StorageClusterSpec},
+    diff::quantity,
+};
 
 /// The next steps.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,13 +55,15 @@ pub fn plan(
     volumes: &[VolumeView],
     classes: &[StorageClassView],
 ) -> VolumeGrowth {
-    let progress = |message| Health::Progressing { available: true, reason: GROWING, message };
+    let progress =
+        |message| Health::Progressing { available: true, reason: Reason::GrowingVolumes, message };
     let has = |present: &Option<String>| {
         present.as_deref().is_some_and(|present| !is_less(present, size))
     };
     let small: Vec<&VolumeView> = volumes.iter().filter(|volume| !has(&volume.size)).collect();
     if let Some(message) = small.iter().find_map(|volume| obstacle(volume, classes)) {
-        let health = Health::Recoverable { available: true, reason: CANNOT_GROW, message };
+        let health =
+            Health::Recoverable { available: true, reason: Reason::VolumesCannotGrow, message };
         return VolumeGrowth { claims: Vec::new(), rack: None, health };
     }
     let waiting: Vec<&VolumeView> =
@@ -101,7 +102,7 @@ pub fn can_orphan_pods(rack: &str, sets: &[LiveSet]) -> bool {
 /// The health after Kubernetes has refused a larger claim.
 pub fn refused(claim: &str, why: &str) -> Health {
     let message = format!("PersistentVolumeClaim {claim} cannot grow: {why}");
-    Health::Recoverable { available: true, reason: CANNOT_GROW, message }
+    Health::Recoverable { available: true, reason: Reason::VolumesCannotGrow, message }
 }
 
 /// Why this volume cannot grow.

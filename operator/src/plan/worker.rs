@@ -15,7 +15,7 @@ use super::{
     storage_cluster::PodView,
     table::{LATER, SOON},
 };
-use crate::{children::worker::SecretUse, names::WORKER_SECRET_LABEL};
+use crate::{children::worker::SecretUse, crd::Reason, names::WORKER_SECRET_LABEL};
 
 /// A worker reports at least every 10 seconds. The rest allows for elections and clock skew.
 const STALE_AFTER: SignedDuration = SignedDuration::from_secs(60);
@@ -23,10 +23,6 @@ const STALE_AFTER: SignedDuration = SignedDuration::from_secs(60);
 /// The time within which a worker becomes ready if its databases answer.
 const START_MAX: SignedDuration = SignedDuration::from_secs(10);
 
-/// The reason of all short waits.
-const STARTING: &str = "Starting";
-/// The reason while an error holds up the workers.
-const OUTAGE: &str = "WorkerOutage";
 const UNKNOWN: &str = "Unknown";
 
 /// The workers of one object.
@@ -52,7 +48,10 @@ impl From<Health> for Observation {
 pub fn admit(wanted: &SecretUse, live: Option<Secret>) -> Result<Secret, Health> {
     let SecretUse { field, name, members, .. } = wanted;
     let Some(secret) = live else {
-        return Err(problem("SecretNotUsable", format!("{field}: there is no Secret {name}")));
+        return Err(problem(
+            Reason::SecretNotUsable,
+            format!("{field}: there is no Secret {name}"),
+        ));
     };
     let label = secret.metadata.labels.as_ref().and_then(|labels| labels.get(WORKER_SECRET_LABEL));
     if label.is_none_or(|value| value != "true") {
@@ -61,12 +60,12 @@ pub fn admit(wanted: &SecretUse, live: Option<Secret>) -> Result<Secret, Health>
             "{field}: workers get only labelled Secrets; to allow this one, run \
              `kubectl label secret {name} --namespace {namespace} {WORKER_SECRET_LABEL}=true`"
         );
-        return Err(problem("SecretNotAllowed", message));
+        return Err(problem(Reason::SecretNotAllowed, message));
     }
     let has = |member: &str| secret.data.as_ref().is_some_and(|data| data.contains_key(member));
     match members.iter().find(|member| !has(member)) {
         Some(member) => {
-            Err(problem("SecretNotUsable", format!("{field}: Secret {name} lacks {member}")))
+            Err(problem(Reason::SecretNotUsable, format!("{field}: Secret {name} lacks {member}")))
         }
         None => Ok(secret),
     }
@@ -92,7 +91,7 @@ pub fn rollout(deployment: &Deployment, pods: &[PodView]) -> Health {
     match of_pod.or_else(|| of_deployment?.message).filter(|_| is_observed) {
         Some(message) => Health::Recoverable {
             available: status.ready_replicas > Some(0),
-            reason: "WorkerNotReady",
+            reason: Reason::WorkerNotReady,
             message,
         },
         None => starting("the workers are starting"),
@@ -108,7 +107,7 @@ pub fn is_overdue(pod: &PodView, started: Option<Timestamp>, now: Timestamp) -> 
 /// When to check again. `None`: after the usual time.
 pub fn recheck_after(health: &Health) -> Option<Duration> {
     match health {
-        Health::Progressing { reason: STARTING, .. } => Some(SOON),
+        Health::Progressing { reason: Reason::Starting, .. } => Some(SOON),
         Health::Progressing { .. } | Health::Recoverable { .. } => Some(LATER),
         Health::Synced | Health::Terminal { .. } | Health::Hibernated { .. } => None,
     }
@@ -116,11 +115,11 @@ pub fn recheck_after(health: &Health) -> Option<Duration> {
 
 /// Returns the health of an object whose workers are still starting.
 pub fn starting(message: &str) -> Health {
-    Health::Progressing { available: false, reason: STARTING, message: message.to_owned() }
+    Health::Progressing { available: false, reason: Reason::Starting, message: message.to_owned() }
 }
 
 /// Returns the health of an object whose workers are unavailable, for a reason that may pass.
-pub fn problem(reason: &'static str, message: String) -> Health {
+pub fn problem(reason: Reason, message: String) -> Health {
     Health::Recoverable { available: false, reason, message }
 }
 
@@ -141,7 +140,7 @@ impl<T: DeserializeOwned> Report<T> {
             #[serde(flatten)]
             entry: T,
         }
-        let unknown = |message: &str| problem("StatusUnknown", message.to_owned());
+        let unknown = |message: &str| problem(Reason::StatusUnknown, message.to_owned());
         let (entry, doubt) = match observed.entry.as_deref().map(serde_json::from_str::<Dated<T>>) {
             None => (None, Some(starting("no worker has reported yet"))),
             Some(Err(_)) => (None, Some(unknown("the workers' report cannot be read"))),

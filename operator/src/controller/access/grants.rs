@@ -7,7 +7,7 @@ use kube::{ResourceExt as _, api::ObjectMeta};
 use crate::{
     controller::{Context, report::Reported as _},
     crd::{
-        Table,
+        Reason, Table,
         access::{AccessKey, Policy, Role},
         condition::{READY, find},
     },
@@ -80,7 +80,7 @@ pub(in crate::controller) fn await_grants(table: &Table, plan: &mut TablePlan, c
         }
         Some(health) => {
             let (reason, message) =
-                (health.words().0, format!("spec.stator.access: {}", health.words().1));
+                (health.reason(), format!("spec.stator.access: {}", health.words().1));
             match health {
                 Health::Recoverable { .. } => {
                     (Health::Recoverable { available: true, reason, message }, Some(LATER))
@@ -90,7 +90,7 @@ pub(in crate::controller) fn await_grants(table: &Table, plan: &mut TablePlan, c
         }
         None => {
             let message = "spec.stator.access is being applied".to_owned();
-            (Health::Progressing { available: true, reason: "Updating", message }, Some(SOON))
+            (Health::Progressing { available: true, reason: Reason::Updating, message }, Some(SOON))
         }
     };
 }

@@ -7,7 +7,7 @@ use super::{apply_failed, call_failed, problem};
 use crate::{
     children::secrets::{KeyPair, REVISION_LABEL, access_key_secret, belongs_to},
     controller::Context,
-    crd::access::AccessKey,
+    crd::{Reason, access::AccessKey},
     plan::{
         EventDraft, Health,
         access::{
@@ -32,7 +32,7 @@ pub(super) async fn converge(
         kubernetes.namespaced::<Secret>(&namespace).get_opt(&name).await.map_err(apply_failed)?;
     if secret.as_ref().is_some_and(|secret| !belongs_to(secret, object)) {
         return Err(problem(
-            "NameTaken",
+            Reason::NameTaken,
             format!("Secret {name} exists already; rename this object"),
         ));
     }

@@ -3,7 +3,10 @@
 use jiff::Timestamp;
 
 use super::LiveKey;
-use crate::{crd::access::AccessKey, plan::Health};
+use crate::{
+    crd::{Reason, access::AccessKey},
+    plan::Health,
+};
 
 const DAY_SECONDS: i64 = 86_400;
 
@@ -67,7 +70,8 @@ pub fn plan(
     let previous = previous.filter(|_| overlaps || consumer.is_some());
     let is_due = published.revision != spec.revision
         || spec.rotate_after_days.is_some_and(|days| age >= i64::from(days) * DAY_SECONDS);
-    let rotating = |message| Health::Progressing { available: true, reason: "Rotating", message };
+    let rotating =
+        |message| Health::Progressing { available: true, reason: Reason::Rotating, message };
     let health = match (previous, consumer) {
         (Some(key), Some(Consumer { pod, .. })) => {
             rotating(format!("the previous key {} stays valid until you replace pod {pod}", key.id))

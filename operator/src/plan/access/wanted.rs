@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Entities, Entity, Kind, Settings, workers::WorkerAccess};
 use crate::{
     crd::{
-        StorageCluster, Table,
+        Reason, StorageCluster, Table,
         access::{AccessKey, PermissionsSpec, Policy, Role},
         table::DEFAULT_STORAGE_CLUSTER,
     },
@@ -159,7 +159,7 @@ impl Wanted {
         let Some(needs) = object.uid.as_ref().and_then(|uid| self.needs.get(uid)) else {
             let message =
                 "spec.name: another object of this namespace has this name in IAM".to_owned();
-            return Health::Terminal { available: false, reason: "NameTaken", message };
+            return Health::Terminal { available: false, reason: Reason::NameTaken, message };
         };
         let problems = needs
             .iter()
@@ -209,7 +209,7 @@ impl Builder<'_> {
         self.wanted.needs.entry(object.uid.clone().unwrap_or_default()).or_default().push(entity);
     }
 
-    fn block(&mut self, entity: &Entity, reason: &'static str, message: String) {
+    fn block(&mut self, entity: &Entity, reason: Reason, message: String) {
         self.wanted
             .blocked
             .insert(entity.clone(), Health::Recoverable { available: false, reason, message });
@@ -223,14 +223,14 @@ impl Builder<'_> {
         let (provider, audience) = (self.provider(), StorageNames::of(self.cluster).audience());
         let live = self.live.get(&provider);
         if let Err(why) = self.issuer {
-            self.block(&provider, "IssuerNotUsable", why.to_owned());
+            self.block(&provider, Reason::IssuerNotUsable, why.to_owned());
         } else if let Some(foreign) = live.filter(|live| live.owner.is_none()) {
             if !foreign.audiences.contains(&audience) {
                 let message = format!(
                     "the operator has not created the OIDC provider {}: delete it, or add the client ID {audience}",
                     provider.name
                 );
-                self.block(&provider, "NameTaken", message);
+                self.block(&provider, Reason::NameTaken, message);
             }
         } else if live.is_some()
             || self.wanted.entities.keys().any(|entity| entity.kind == Kind::Role)
@@ -323,7 +323,7 @@ impl Builder<'_> {
                 let message = format!(
                     "spec.policyRefs: this storage cluster has no valid Policy {name}, so all requests are denied"
                 );
-                self.block(entity, "PolicyNotFound", message);
+                self.block(entity, Reason::PolicyNotFound, message);
             }
         }
         Settings {

@@ -3,7 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{BackupObservation, BackupPlan, Health, LATER};
-use crate::{crd::backup::BackupStatus, plan::table::MUCH_LATER};
+use crate::{
+    crd::{Reason, backup::BackupStatus},
+    plan::table::MUCH_LATER,
+};
 
 /// A store that is away for less is no reason to call anybody.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
@@ -51,7 +54,7 @@ pub(super) fn add(observed: &BackupObservation, mut plan: BackupPlan) -> BackupP
     if let Some(problem) = copy.problem.filter(|_| age >= PATIENCE && plan.health == Health::Synced)
     {
         let message = format!("the backup is complete, but not in the second store: {problem}");
-        plan.health = Health::Recoverable { available: true, reason: "NotCopied", message };
+        plan.health = Health::Recoverable { available: true, reason: Reason::NotCopied, message };
     }
     plan
 }

@@ -4,7 +4,7 @@ use super::{
     BackupObservation, BackupPlan, BackupState, BackupStep, EventDraft, Health, Home, LATER, SOON,
     deletes_files, has_finalizer, is_foreign, is_in_flight, last_status, verification,
 };
-use crate::crd::Backup;
+use crate::crd::{Backup, Reason};
 
 pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
     let backup = &observed.backup;
@@ -12,7 +12,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
     let report = |health| BackupPlan::new(BackupStep::Report, health, status.clone()).again(LATER);
     let step = |step, message: &str| {
         let message = message.to_owned();
-        let health = Health::Progressing { available: false, reason: "Deleting", message };
+        let health = Health::Progressing { available: false, reason: Reason::Deleting, message };
         BackupPlan::new(step, health, status.clone()).again(SOON)
     };
     let release = |event| {
@@ -35,7 +35,7 @@ pub(super) fn plan(observed: &BackupObservation) -> BackupPlan {
         (Home::NotReady(health), _) => return report(health.clone()),
         (_, BackupState::Unknown | BackupState::Unreachable(_)) => {
             let message = "the backup can be deleted only while its storage cluster is available";
-            let (reason, message) = ("StorageUnreachable", message.to_owned());
+            let (reason, message) = (Reason::StorageUnreachable, message.to_owned());
             return report(Health::Recoverable { available: false, reason, message });
         }
         _ => (),

@@ -172,7 +172,7 @@ fn a_backup_without_its_files_is_not_terminal_and_stays_in_its_history() {
     folder.push_str(".01700000000000-0000002a");
     let plan = plan(&observed);
     assert!(
-        matches!(plan.health, Health::Recoverable { reason: "BackupFilesMissing", .. }),
+        matches!(plan.health, Health::Recoverable { reason: Reason::BackupFilesMissing, .. }),
         "{plan:?}"
     );
     assert_eq!(plan.status.stator, before.stator);

@@ -8,7 +8,10 @@ use super::{
     is_read_only,
 };
 use crate::{
-    crd::backup::{BackupStatus, Verification},
+    crd::{
+        Reason,
+        backup::{BackupStatus, Verification},
+    },
     plan::restore::RestoreState,
 };
 
@@ -43,7 +46,7 @@ pub(super) fn verdict(status: &BackupStatus) -> Health {
     match record(status).and_then(|record| record.problem.clone()) {
         None => Health::Synced,
         Some(message) => {
-            Health::Terminal { available: false, reason: "VerificationFailed", message }
+            Health::Terminal { available: false, reason: Reason::VerificationFailed, message }
         }
     }
 }

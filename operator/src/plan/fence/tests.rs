@@ -35,7 +35,7 @@ fn fenced() -> StorageObservation {
 fn check_refusal(mut observed: StorageObservation, fenced: &[&str], part: &str) {
     let plan = later(&mut observed, 1);
     let (reason, message) = plan.health.words();
-    assert!(reason == REFUSED && message.contains(part), "{reason}: {message}");
+    assert!(reason == "FenceRefused" && message.contains(part), "{reason}: {message}");
     assert_eq!(plan.status.fenced_nodes, fenced);
 }
 
@@ -58,7 +58,7 @@ fn a_node_stays_if_a_drain_has_taken_another_meanwhile() {
     later(&mut observed, 1);
     observed.pods[2].is_terminating = true;
     let plan = later(&mut observed, 2);
-    assert_eq!((step(&plan), plan.health.words().0), (None, REFUSED));
+    assert_eq!((step(&plan), plan.health.words().0), (None, "FenceRefused"));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_fence_stays_when_another_node_fails_and_says_what_that_costs() {
     observed.cluster.as_mut().unwrap().groups[0].leader = None;
     let plan = later(&mut observed, 2);
     let (reason, message) = plan.health.words();
-    assert_eq!((reason, step(&plan), plan.health.is_available()), (FENCED, None, false));
+    assert_eq!((reason, step(&plan), plan.health.is_available()), ("NodeFenced", None, false));
     assert!(message.contains("c-0 is NotReady; replica groups have no majority"), "{message}");
     assert_eq!(plan.status.unwell_nodes[0].state, "Fenced");
 }

@@ -34,19 +34,19 @@ fn check(observed: &StorageObservation, replaced: Option<&str>, reason: &str, pa
 
 #[test]
 fn a_lost_volume_is_replaced_when_all_others_are_well() {
-    check(&with_a_lost_volume(), Some(LOST), REPLACING, "its volume is empty");
+    check(&with_a_lost_volume(), Some(LOST), "ReplacingNode", "its volume is empty");
 }
 
 #[test]
 fn a_lost_volume_waits_for_the_other_nodes() {
     let mut observed = with_a_lost_volume();
     observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::Unreachable;
-    check(&observed, None, VOLUME_LOST, "because default-storage-b-0 is Unreachable");
+    check(&observed, None, "VolumeLost", "because default-storage-b-0 is Unreachable");
 
     let mut observed = with_a_lost_volume();
     let behind = &mut observed.cluster.as_mut().unwrap().groups[0].behind;
     behind.push("default-storage-a-0".to_owned());
-    check(&observed, None, VOLUME_LOST, "default-storage-a-0 has not caught up");
+    check(&observed, None, "VolumeLost", "default-storage-a-0 has not caught up");
 
     // Only the node with the empty volume answers, and it knows nobody.
     let mut observed = with_a_lost_volume();
@@ -54,7 +54,7 @@ fn a_lost_volume_waits_for_the_other_nodes() {
     cluster.nodes.drain(..2);
     cluster.groups.clear();
     cluster.cluster_id.clear();
-    check(&observed, None, VOLUME_LOST, "default-storage-a-0 does not answer");
+    check(&observed, None, "VolumeLost", "default-storage-a-0 does not answer");
 }
 
 /// It may wait for a kube node, and could not be taken back before the lost volume is replaced.
@@ -62,14 +62,14 @@ fn a_lost_volume_waits_for_the_other_nodes() {
 fn a_lost_volume_does_not_wait_for_a_node_that_has_yet_to_join() {
     let mut observed = with_a_lost_volume();
     observed.present.push("default-storage-d-0".to_owned());
-    check(&observed, Some(LOST), REPLACING, "its volume is empty");
+    check(&observed, Some(LOST), "ReplacingNode", "its volume is empty");
 }
 
 #[test]
 fn two_lost_volumes_are_a_matter_for_a_person() {
     let mut observed = with_a_lost_volume();
     observed.cluster.as_mut().unwrap().nodes[0].state = NodeState::NotVoting;
-    check(&observed, None, VOLUME_LOST, "default-storage-c-0 is NotVoting");
+    check(&observed, None, "VolumeLost", "default-storage-c-0 is NotVoting");
 }
 
 /// Has the replacement accepted at the epoch.
@@ -85,10 +85,10 @@ fn a_replaced_node_is_followed_until_every_group_is_complete() {
     let mut observed = with_a_lost_volume();
     accept(&mut observed);
     // It has not heard of its new place yet.
-    check(&observed, None, REPLACING, "0 of 1 replica groups are complete");
+    check(&observed, None, "ReplacingNode", "0 of 1 replica groups are complete");
     let cluster = observed.cluster.as_mut().unwrap();
     cluster.nodes[2].state = NodeState::Ready;
-    check(&observed, None, REPLACING, "0 of 1 replica groups are complete");
+    check(&observed, None, "ReplacingNode", "0 of 1 replica groups are complete");
     assert!(plan(&observed).status.replacement.is_some());
     let cluster = observed.cluster.as_mut().unwrap();
     cluster.under_replicated_groups = 0;
@@ -106,11 +106,11 @@ fn a_node_that_gets_no_further_is_a_trouble_after_an_hour() {
     cluster.nodes[2].state = NodeState::Ready;
     cluster.groups.push(cluster.groups[0].clone());
     cluster.under_replicated_groups = 2;
-    assert_eq!(later(&mut observed, 3_599).health.words().0, REPLACING);
+    assert_eq!(later(&mut observed, 3_599).health.words().0, "ReplacingNode");
     observed.cluster.as_mut().unwrap().under_replicated_groups = 1;
     later(&mut observed, 3_599);
-    assert_eq!(later(&mut observed, 3_600).health.words().0, REPLACING);
-    assert_eq!(later(&mut observed, 3_599 + 3_600).health.words().0, VOLUME_LOST);
+    assert_eq!(later(&mut observed, 3_600).health.words().0, "ReplacingNode");
+    assert_eq!(later(&mut observed, 3_599 + 3_600).health.words().0, "VolumeLost");
 }
 
 #[test]
@@ -148,11 +148,11 @@ fn stranded() -> StorageObservation {
 fn a_pod_without_its_volume_comes_with_the_command_that_gives_it_another() {
     let command =
         "kubectl delete pvc/data-default-storage-c-0 pod/default-storage-c-0 --namespace=shop";
-    check(&stranded(), None, VOLUME_LOST, command);
+    check(&stranded(), None, "VolumeLost", command);
     // The volume may be the last with some of the data.
     let mut observed = stranded();
     observed.cluster.as_mut().unwrap().nodes[0].state = NodeState::Unreachable;
-    check(&observed, None, VOLUME_LOST, "Keep its PersistentVolumeClaim");
+    check(&observed, None, "VolumeLost", "Keep its PersistentVolumeClaim");
     let mut observed = stranded();
     observed.cluster = Err("no storage node runs".to_owned());
     let health = health(&observed, false).unwrap();

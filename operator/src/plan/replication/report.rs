@@ -10,6 +10,7 @@ use stator_admin_api::{
 use super::has_replica;
 use crate::{
     crd::{
+        Reason,
         replication::{LocalReplicaStatus, PeerStatus},
         table::ReplicaDescription,
     },
@@ -47,47 +48,47 @@ pub(super) fn health(others: &[String], table: &GlobalTableStatus) -> Health {
         LocalReplicaState::Replicating => Health::Synced,
         LocalReplicaState::Copying | LocalReplicaState::Leaving if table.problem.is_some() => {
             let reason = if table.state == LocalReplicaState::Leaving {
-                "WritesNotReplicated"
+                Reason::WritesNotReplicated
             } else {
-                "ReplicationStopped"
+                Reason::ReplicationStopped
             };
             degraded(reason, table.problem.clone().unwrap_or_default())
         }
         LocalReplicaState::Copying => {
-            progressing("Synchronizing", "the replica is copying its items".to_owned())
+            progressing(Reason::Synchronizing, "the replica is copying its items".to_owned())
         }
         LocalReplicaState::Leaving => progressing(
-            "Leaving",
+            Reason::Leaving,
             "the replica hands its last writes to the other Regions".to_owned(),
         ),
         LocalReplicaState::Rejoining => {
-            progressing("Rejoining", "the replica is rejoining".to_owned())
+            progressing(Reason::Rejoining, "the replica is rejoining".to_owned())
         }
         LocalReplicaState::Detached if others.is_empty() => Health::Synced,
         LocalReplicaState::Detached => degraded(
-            "Detached",
+            Reason::Detached,
             format!("somebody detached the replica; to bring it back, run {rejoin}"),
         ),
         LocalReplicaState::Outdated => degraded(
-            "ReplicationStopped",
+            Reason::ReplicationStopped,
             format!("the replica was restored or rolled back; run {rejoin}"),
         ),
         LocalReplicaState::Cloned => degraded(
-            "ReplicationStopped",
+            Reason::ReplicationStopped,
             format!("the cluster is a copy of another one; run `stator replica detach {name}`"),
         ),
         LocalReplicaState::Unknown => degraded(
-            "ReplicationStopped",
+            Reason::ReplicationStopped,
             "the replica has a state of a later release; upgrade the operator".to_owned(),
         ),
     };
     let removed = others.iter().filter(|region| !has_replica(table, region)).map(|region| {
-        degraded("RegionRemoved", format!("{region} was removed from the table; remove it from the manifest, or run `stator replica join {name} {region}`"))
+        degraded(Reason::RegionRemoved, format!("{region} was removed from the table; remove it from the manifest, or run `stator replica join {name} {region}`"))
     });
     let unlisted =
         table.replicas.iter().filter(|link| !others.contains(&link.region)).map(|link| {
             degraded(
-                "ManifestsDiffer",
+                Reason::ManifestsDiffer,
                 format!(
                     "the table also has a replica in {}, which this manifest does not list",
                     link.region
@@ -102,7 +103,7 @@ pub fn holdup(table: &GlobalTableStatus, available: bool) -> Option<Health> {
     use LocalReplicaState::{Copying, Leaving, Outdated};
     let regions = Vec::from_iter(table.replicas.iter().map(|link| link.region.clone()));
     let (reason, message) = match (table.state, &table.problem, health(&regions, table)) {
-        (Leaving, Some(problem), _) => ("WritesNotReplicated", problem.clone()),
+        (Leaving, Some(problem), _) => (Reason::WritesNotReplicated, problem.clone()),
         (Copying | Leaving | Outdated, _, Health::Recoverable { reason, message, .. }) => {
             (reason, message)
         }
@@ -122,31 +123,33 @@ fn link_health(link: &ReplicaLinkStatus) -> Health {
     match link.state {
         LinkState::Active if link.problem.is_none() => Health::Synced,
         LinkState::Active if link.cause == Some(LinkCause::NotReceived) => {
-            degraded("WritesNotReplicated", link.problem.clone().unwrap_or_default())
+            degraded(Reason::WritesNotReplicated, link.problem.clone().unwrap_or_default())
         }
-        LinkState::Active => degraded("ManifestsDiffer", message("settings differ")),
+        LinkState::Active => degraded(Reason::ManifestsDiffer, message("settings differ")),
         LinkState::Stopped if link.cause == Some(LinkCause::SettingsDiffer) => {
-            degraded("ManifestsDiffer", message("settings differ"))
+            degraded(Reason::ManifestsDiffer, message("settings differ"))
         }
-        LinkState::CatchingUp => progressing("Synchronizing", message("working through a backlog")),
-        LinkState::Creating => progressing("Synchronizing", message("copying items")),
-        LinkState::Repairing => progressing("Synchronizing", message("comparing items")),
+        LinkState::CatchingUp => {
+            progressing(Reason::Synchronizing, message("working through a backlog"))
+        }
+        LinkState::Creating => progressing(Reason::Synchronizing, message("copying items")),
+        LinkState::Repairing => progressing(Reason::Synchronizing, message("comparing items")),
         LinkState::WaitingForPeer | LinkState::Unknown => {
-            progressing("WaitingForPeer", message("no answer yet"))
+            progressing(Reason::WaitingForPeer, message("no answer yet"))
         }
-        LinkState::Unreachable => degraded("PeerUnreachable", message("no answer")),
+        LinkState::Unreachable => degraded(Reason::PeerUnreachable, message("no answer")),
         LinkState::Stopped => {
             let field = "(if this asks for a merge: its field is spec.stator.merge, and it can revive deleted items)";
-            degraded("ReplicationStopped", format!("{} {field}", message("stopped")))
+            degraded(Reason::ReplicationStopped, format!("{} {field}", message("stopped")))
         }
     }
 }
 
-fn progressing(reason: &'static str, message: String) -> Health {
+fn progressing(reason: Reason, message: String) -> Health {
     Health::Progressing { available: true, reason, message }
 }
 
-fn degraded(reason: &'static str, message: String) -> Health {
+fn degraded(reason: Reason, message: String) -> Health {
     Health::Recoverable { available: true, reason, message }
 }
 

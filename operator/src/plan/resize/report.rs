@@ -5,15 +5,14 @@ use std::time::Duration;
 use jiff::Timestamp;
 use stator_admin_api::NodeState;
 
-use super::{ADDING, COPYING, Change, REFUSED, REMOVING, Refusal, RolloutStep, StorageObservation};
+use super::{Change, Refusal, RolloutStep, StorageObservation};
 use crate::{
-    crd::storage_cluster::{Resize, UnwellNode},
-    names::StorageNames,
-    plan::{
-        Health,
-        replacement::{VOLUME_LOST, new_volume},
-        storage_cluster::first,
+    crd::{
+        Reason,
+        storage_cluster::{Resize, UnwellNode},
     },
+    names::StorageNames,
+    plan::{Health, replacement::new_volume, storage_cluster::first},
     size::Size,
 };
 
@@ -39,7 +38,7 @@ pub(in crate::plan) fn too_early(observed: &StorageObservation) -> Option<Health
     };
     (!has_formed && !is_same).then(|| Health::Terminal {
         available: false,
-        reason: REFUSED,
+        reason: Reason::ResizeRefused,
         message: message(),
     })
 }
@@ -58,7 +57,7 @@ pub(in crate::plan) fn under_way(
             "storage node {node} leaves the cluster, which moves its replicas of {} replica groups to other nodes",
             known.copies
         );
-        return Some(judged(&known, observed.now, available, REMOVING, message));
+        return Some(judged(&known, observed.now, available, Reason::RemovingNode, message));
     }
     let is_new = |name: &String| change.node(name).is_none();
     let new = change.wanted.iter().filter(|name| is_new(name)).count();
@@ -75,11 +74,11 @@ pub(in crate::plan) fn under_way(
             reason.as_deref().unwrap_or("its volume is unusable"),
             new_volume(name, namespace)
         );
-        return Some(Health::Recoverable { available, reason: VOLUME_LOST, message });
+        return Some(Health::Recoverable { available, reason: Reason::VolumeLost, message });
     }
     let why = if unwell.is_empty() { "they are starting".to_owned() } else { first(unwell) };
     let message = format!("{new} storage nodes have yet to join the cluster: {why}");
-    Some(Health::Progressing { available, reason: ADDING, message })
+    Some(Health::Progressing { available, reason: Reason::AddingNodes, message })
 }
 
 /// The health of a cluster that is well otherwise, but has other nodes than its spec asks for.
@@ -91,10 +90,10 @@ pub(in crate::plan) fn pending(
     let change = Change::of(observed)?;
     match change.refusal() {
         Some(Refusal::Size(message)) => {
-            return Some(Health::Terminal { available, reason: REFUSED, message });
+            return Some(Health::Terminal { available, reason: Reason::ResizeRefused, message });
         }
         Some(Refusal::Level(message)) => {
-            return Some(Health::Recoverable { available, reason: REFUSED, message });
+            return Some(Health::Recoverable { available, reason: Reason::ResizeRefused, message });
         }
         None => (),
     }
@@ -111,7 +110,7 @@ pub(in crate::plan) fn pending(
             )
         }
     };
-    Some(Health::Progressing { available, reason: REMOVING, message })
+    Some(Health::Progressing { available, reason: Reason::RemovingNode, message })
 }
 
 /// The health while the replica groups of a cluster that has grown get all their copies.
@@ -121,7 +120,7 @@ pub(in crate::plan) fn copying(observed: &StorageObservation, available: bool) -
         "the replica groups are growing to three replicas each, with {} still missing: until then the loss of a node may make some data unavailable",
         known.copies
     );
-    Some(judged(&known, observed.now, available, COPYING, message))
+    Some(judged(&known, observed.now, available, Reason::MakingCopies, message))
 }
 
 /// What the status says of the change after this pass.
@@ -164,14 +163,14 @@ pub fn accepted(observed: &StorageObservation, node: &str) -> Resize {
 pub fn refused(node: &str, why: &str) -> Health {
     let message =
         format!("storage node {node} has to leave the cluster, but the cluster refuses: {why}");
-    Health::Recoverable { available: true, reason: REFUSED, message }
+    Health::Recoverable { available: true, reason: Reason::ResizeRefused, message }
 }
 
 fn judged(
     known: &Resize,
     now: Timestamp,
     available: bool,
-    reason: &'static str,
+    reason: Reason,
     message: String,
 ) -> Health {
     if age(known, now) < DEADLINE {

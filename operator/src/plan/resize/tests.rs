@@ -1,11 +1,11 @@
 use stator_admin_api::NodeState;
 
 use super::*;
+use crate::crd::Reason;
 use crate::{
     crd::storage_cluster::{Rack, StorageClusterStatus},
     plan::{
         Health,
-        replacement::VOLUME_LOST,
         storage_cluster::{
             PodView, plan,
             tests::{later, observation, world},
@@ -61,11 +61,11 @@ fn clear() -> Option<ResizeStep> {
 
 #[test]
 fn a_new_node_is_awaited_until_it_is_a_member() {
-    check(&with_a_fourth(true, false), Some(ResizeStep::Add), ADDING, "1 storage nodes");
+    check(&with_a_fourth(true, false), Some(ResizeStep::Add), "AddingNodes", "1 storage nodes");
     let mut observed = with_a_fourth(true, true);
     observed.pods[3].is_ready = false;
     observed.pods[3].trouble = Some("0/3 nodes are available".to_owned());
-    check(&observed, None, ADDING, "0/3 nodes are available");
+    check(&observed, None, "AddingNodes", "0/3 nodes are available");
     join(&mut observed);
     observed.pods[3].is_ready = true;
     check(&observed, None, "Synced", "");
@@ -92,13 +92,13 @@ fn a_new_node_whose_volume_is_of_no_use_needs_a_person() {
         vec![NodeView { name: D.to_owned(), state, reason, ..NodeView::default() }];
     let command =
         "kubectl delete pvc/data-default-storage-d-0 pod/default-storage-d-0 --namespace=shop";
-    check(&observed, None, VOLUME_LOST, command);
+    check(&observed, None, "VolumeLost", command);
 }
 
 /// Invariant 5.
 #[test]
 fn a_node_leaves_only_while_nothing_else_goes_on() {
-    check(&surplus(), remove(), REMOVING, "default-storage-d-0 has to leave");
+    check(&surplus(), remove(), "RemovingNode", "default-storage-d-0 has to leave");
     let waits = |change: fn(&mut StorageObservation), reason: &str, part: &str| {
         let mut observed = surplus();
         change(&mut observed);
@@ -107,7 +107,7 @@ fn a_node_leaves_only_while_nothing_else_goes_on() {
     waits(|o| o.pods[1].is_ready = false, "Starting", "default-storage-b-0 is NotReady");
     waits(
         |o| o.cluster.as_mut().unwrap().under_replicated_groups = 1,
-        REMOVING,
+        "RemovingNode",
         "because some replica groups are under-replicated",
     );
     // Its own pod needs an update, too.
@@ -138,7 +138,7 @@ fn a_member_without_a_pod_of_ours_leaves_and_others_stay() {
 
 #[test]
 fn a_pod_goes_when_its_node_is_no_member() {
-    check(&with_a_fourth(false, true), clear(), REMOVING, "");
+    check(&with_a_fourth(false, true), clear(), "RemovingNode", "");
     let mut observed = with_a_fourth(false, true);
     observed.cluster.as_mut().unwrap().nodes[1].state = NodeState::Unreachable;
     assert_eq!(plan(&observed).resize, None, "it might know better");
@@ -162,11 +162,11 @@ fn a_node_that_was_asked_a_moment_ago_counts_as_leaving() {
     for set in &mut observed.sets {
         set.update_revision = Some("new".to_owned());
     }
-    check(&observed, None, REMOVING, "replicas of 2 replica groups");
+    check(&observed, None, "RemovingNode", "replicas of 2 replica groups");
     let rollout = plan(&observed).rollout;
     assert!(matches!(rollout, RolloutStep::Wait(why) if why.contains("leaves the cluster")));
     later(&mut observed, 30);
-    assert_ne!(plan(&observed).health.words().0, REMOVING, "it was told to stay");
+    assert_ne!(plan(&observed).health.words().0, "RemovingNode", "it was told to stay");
 }
 
 #[test]
@@ -174,12 +174,15 @@ fn a_node_that_hands_over_no_further_copy_is_a_trouble_after_an_hour() {
     let mut observed = surplus();
     leave(&mut observed, 2);
     observed.cluster.as_mut().unwrap().nodes[3].is_leaving = true;
-    assert_eq!(later(&mut observed, 3_599).health.words().0, REMOVING);
+    assert_eq!(later(&mut observed, 3_599).health.words().0, "RemovingNode");
     observed.cluster.as_mut().unwrap().nodes[3].replicas = 1;
     assert!(matches!(later(&mut observed, 3_600).health, Health::Progressing { .. }));
     assert!(matches!(later(&mut observed, 7_199).health, Health::Progressing { .. }));
     let plan = later(&mut observed, 7_200);
-    assert!(matches!(plan.health, Health::Recoverable { reason: REMOVING, .. }), "{plan:?}");
+    assert!(
+        matches!(plan.health, Health::Recoverable { reason: Reason::RemovingNode, .. }),
+        "{plan:?}"
+    );
 }
 
 #[test]
@@ -191,7 +194,7 @@ fn a_node_that_left_too_soon_starts_anew() {
     assert_eq!(plan(&observed).resize, Some(ResizeStep::Keep(D.to_owned())));
     observed.cluster.as_mut().unwrap().nodes.pop();
     observed.pods[3].is_ready = false;
-    check(&observed, clear(), ADDING, "");
+    check(&observed, clear(), "AddingNodes", "");
 }
 
 #[test]
@@ -207,7 +210,10 @@ fn sizes_that_no_cluster_can_change_to_are_refused() {
         groups[0].voters.truncate(members);
         let plan = plan(&observed);
         assert_eq!(plan.resize, None);
-        assert!(matches!(plan.health, Health::Terminal { reason: REFUSED, .. }), "{plan:?}");
+        assert!(
+            matches!(plan.health, Health::Terminal { reason: Reason::ResizeRefused, .. }),
+            "{plan:?}"
+        );
         assert!(plan.health.words().1.contains(part), "{plan:?}");
     };
     refuses(&["a"], 3, "keeps at least three");
@@ -219,7 +225,12 @@ fn sizes_that_no_cluster_can_change_to_are_refused() {
 fn a_cluster_that_has_not_formed_keeps_its_first_size() {
     let mut observed = with_a_fourth(true, false);
     observed.cluster = Err("no answer".to_owned());
-    check(&observed, None, REFUSED, "kubectl delete storagecluster default --namespace=shop");
+    check(
+        &observed,
+        None,
+        "ResizeRefused",
+        "kubectl delete storagecluster default --namespace=shop",
+    );
     observed.has_served = true;
     check(&observed, None, "Starting", "");
 }

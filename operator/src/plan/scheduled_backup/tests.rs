@@ -205,7 +205,7 @@ fn the_schedule_tells_of_the_last_failure() {
     observed.now = at("2026-01-03T02:00:00Z");
     follow_plan(&mut observed);
     let message = "the bucket is full".to_owned();
-    let failed = Health::Terminal { available: false, reason: "BackupFailed", message };
+    let failed = Health::Terminal { available: false, reason: Reason::BackupFailed, message };
     let status = observed.backups[1].status.as_mut().unwrap();
     status.conditions = failed.conditions();
     let plan = plan(&observed);

@@ -6,16 +6,11 @@ use jiff::SignedDuration;
 use stator_admin_api::NodeState;
 
 use super::{Health, StorageObservation};
-use crate::{
-    crd::{
-        condition::{AVAILABLE, READY, find},
-        storage_cluster::UnwellNode,
-    },
-    plan::{hibernation::WAKING, progress::STARTING},
+use crate::crd::{
+    Reason,
+    condition::{AVAILABLE, READY, find},
+    storage_cluster::UnwellNode,
 };
-
-/// The reason while a cluster gets over the restart of a node.
-pub(super) const RECOVERING: &str = "Recovering";
 
 /// How long one node may be absent: enough for its pod to be created again and to catch up.
 const RESTART: SignedDuration = SignedDuration::from_mins(2);
@@ -43,11 +38,11 @@ pub(super) fn is_brief(
 pub(super) fn judge_outage(observed: &StorageObservation, health: Health) -> Health {
     match health {
         Health::Progressing { available: false, reason, message }
-            if ![STARTING, WAKING].contains(&reason)
+            if ![Reason::Starting, Reason::Waking].contains(&reason)
                 && false_for(observed, AVAILABLE) >= ELECTION =>
         {
             let message = format!("requests fail during {reason}: {message}");
-            Health::Recoverable { available: false, reason: "Unavailable", message }
+            Health::Recoverable { available: false, reason: Reason::Unavailable, message }
         }
         health => health,
     }

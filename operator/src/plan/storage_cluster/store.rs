@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::{ClusterView, Health, StorageObservation};
 use crate::crd::{
-    StorageCluster, StorageClusterSpec,
+    Reason, StorageCluster, StorageClusterSpec,
     backup_store::{ClusterRestore, ClusterRestoreStatus, LostTable, RestoredFromBackup},
     condition::{BACKUPS_DEGRADED, Condition, find},
 };
@@ -101,13 +101,13 @@ pub fn location(cluster: &StorageCluster, id: &str, view: Option<&ClusterView>) 
 pub(super) fn health(observed: &StorageObservation) -> Health {
     if let Some(restore) = due_restore(&observed.object) {
         let message = format!("the tables of {} are being restored", restore.location);
-        return Health::Progressing { available: true, reason: "Restoring", message };
+        return Health::Progressing { available: true, reason: Reason::Restoring, message };
     }
     let said = observed.cluster.as_ref().ok().and_then(|cluster| cluster.store_problem.clone());
     match observed.store_trouble.clone().or(said) {
         None => Health::Synced,
         Some(message) => {
-            Health::Recoverable { available: true, reason: "BackupStoreNotUsable", message }
+            Health::Recoverable { available: true, reason: Reason::BackupStoreNotUsable, message }
         }
     }
 }

@@ -174,8 +174,11 @@ fn the_last_node_of_a_rolling_update_is_no_trouble() {
     known(&mut observed, "id");
     observed.pods[2].is_ready = false;
     assert_eq!(plan(&observed).health.words().0, "Recovering");
-    let rolling =
-        Health::Progressing { available: true, reason: ROLLING_UPDATE, message: String::new() };
+    let rolling = Health::Progressing {
+        available: true,
+        reason: Reason::RollingUpdate,
+        message: String::new(),
+    };
     observed.object.status.as_mut().unwrap().conditions = rolling.conditions();
     assert_eq!(plan(&observed).health.words().0, "RollingUpdate");
 }
@@ -191,7 +194,7 @@ fn a_start_that_does_not_get_on_is_a_trouble() {
         let plan = later(&mut observed, seconds);
         assert!(matches!(
             plan.health,
-            Health::Recoverable { reason: "ProgressDeadlineExceeded", .. }
+            Health::Recoverable { reason: Reason::ProgressDeadlineExceeded, .. }
         ));
     }
     observed.pods = pods[..1].to_vec();
@@ -311,7 +314,7 @@ fn a_group_without_leader_is_not_available() {
     assert!(!later(&mut observed, 0).health.is_available());
     let health = later(&mut observed, 15).health;
     assert!(
-        matches!(health, Health::Recoverable { available: false, reason: "NoLeader", .. }),
+        matches!(health, Health::Recoverable { available: false, reason: Reason::NoLeader, .. }),
         "{health:?}"
     );
 }
@@ -325,7 +328,7 @@ fn a_rolling_update_is_available_progress() {
     assert_eq!(plan.status.updated_nodes, 2);
     assert!(matches!(
         plan.health,
-        Health::Progressing { available: true, reason: ROLLING_UPDATE, .. }
+        Health::Progressing { available: true, reason: Reason::RollingUpdate, .. }
     ));
 }
 

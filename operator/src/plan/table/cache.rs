@@ -8,11 +8,11 @@ use super::{Absence, Health, SOON, TablePlan};
 use crate::{
     children::dax::storage_cluster_name,
     crd::{
-        DaxCluster, Table,
+        DaxCluster, Reason, Table,
         condition::{AVAILABLE, Condition, READY, find},
         table::DEFAULT_STORAGE_CLUSTER,
     },
-    plan::{grace, progress::STARTING},
+    plan::grace,
 };
 
 /// Whether the table is about to become ready, and has only just begun to serve.
@@ -33,14 +33,15 @@ pub fn wait(plan: &mut TablePlan, cache: Option<&DaxCluster>, absence: Option<&A
     };
     if is_coming {
         let message = format!("the table serves; DaxCluster {DEFAULT_STORAGE_CLUSTER} is starting");
-        plan.health = Health::Progressing { available: true, reason: "WaitingForCache", message };
+        plan.health =
+            Health::Progressing { available: true, reason: Reason::WaitingForCache, message };
         plan.again = Some(SOON);
     }
 }
 
 fn is_starting(cache: &DaxCluster) -> bool {
     let available = cache.status.as_ref().and_then(|status| find(&status.conditions, AVAILABLE));
-    let starts = |found: &Condition| !found.is_true() && found.reason.as_deref() == Some(STARTING);
+    let starts = |found: &Condition| !found.is_true() && found.has_reason(Reason::Starting);
     storage_cluster_name(cache).as_deref() == Some(DEFAULT_STORAGE_CLUSTER)
         && available.is_none_or(starts)
 }

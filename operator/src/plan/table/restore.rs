@@ -6,7 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{EventDraft, Health, LATER, ServiceTable, TableObservation, TablePlan, TableStep};
 use crate::{
-    crd::table::{Table, TableRestoreStatus},
+    crd::{
+        Reason,
+        table::{Table, TableRestoreStatus},
+    },
     plan::restore::{RestoreReport, RestoreSource, RestoreState, text},
 };
 
@@ -56,7 +59,7 @@ pub(super) fn refuse(observed: &TableObservation) -> Option<TablePlan> {
         table.spec.table_name
     );
     // The plan is without the table, so deleting this object never deletes it.
-    let health = Health::Terminal { available: false, reason: "TableExists", message };
+    let health = Health::Terminal { available: false, reason: Reason::TableExists, message };
     Some(TablePlan::new(TableStep::Report, health))
 }
 
@@ -78,21 +81,22 @@ pub(super) fn begin(observed: &TableObservation, view: &RestoreView) -> TablePla
                  attempt",
                 last.source
             );
-            let health = Health::Recoverable { available: false, reason: "RestoreFailed", message };
+            let health =
+                Health::Recoverable { available: false, reason: Reason::RestoreFailed, message };
             return TablePlan::new(TableStep::Report, health).again(rest.min(LATER));
         }
     }
     let source = match &view.source {
         Ok(source) => source.clone(),
         Err(why) => {
-            let (reason, message) = ("WaitingForBackup", why.clone());
+            let (reason, message) = (Reason::WaitingForBackup, why.clone());
             let health = Health::Recoverable { available: false, reason, message };
             return TablePlan::new(TableStep::Report, health).again(LATER);
         }
     };
     let words = wanted(table).unwrap_or_default();
     let message = format!("table {name} is being restored from {words}");
-    let health = Health::Progressing { available: false, reason: "Restoring", message };
+    let health = Health::Progressing { available: false, reason: Reason::Restoring, message };
     let mut plan = TablePlan::new(TableStep::Restore(source), health).again(LATER);
     plan.restore = Some(TableRestoreStatus {
         source: words,
@@ -113,7 +117,7 @@ pub(super) fn progress(observed: &TableObservation, table: &ServiceTable) -> Opt
     let report = observed.restore.as_ref().and_then(|view| view.report.as_ref());
     let far = report.map_or_else(String::new, |report| format!(": {} items", report.files.items));
     let message = format!("table {name} is being restored from {}{far}", last.source);
-    let health = Health::Progressing { available: false, reason: "Restoring", message };
+    let health = Health::Progressing { available: false, reason: Reason::Restoring, message };
     Some(TablePlan::new(TableStep::Report, health).service(table).again(LATER))
 }
 

@@ -3,6 +3,7 @@
 use super::{TablePlan, TableStep, restore::ignored};
 use crate::{
     crd::{
+        Reason,
         condition::AckResourceMetadata,
         table::{
             GlobalSecondaryIndexDescription, RestoreSummary, Table, TableStatorStatus, TableStatus,
@@ -10,7 +11,6 @@ use crate::{
     },
     plan::{
         Health,
-        dependent::WAITING,
         table_changes::{ServiceTable, TableChange, managed_fields, window},
     },
 };
@@ -39,7 +39,7 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
         TableStep::Create(_) | TableStep::Update { change: TableChange::Key(_), .. }
     );
     // After a failed step, the health is a trouble, or a wait for the cluster.
-    let is_done = matches!(plan.health, Health::Progressing { reason, .. } if reason != WAITING);
+    let is_done = matches!(plan.health, Health::Progressing { reason, .. } if reason != Reason::WaitingForStorageCluster);
     if (plan.health == Health::Synced && stator.key_name.is_some()) || (sets_key && is_done) {
         stator.key_name = object.spec.key_name().map(str::to_owned).or(stator.key_name);
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::problem;
 use crate::{
     crd::{
-        Table, TableSpec,
+        Reason, Table, TableSpec,
         rest_gateway::{RestGatewaySpec, RestRoute},
     },
     plan::Health,
@@ -27,17 +27,17 @@ pub fn configure<'a>(
             tables.iter().find(|table| table.metadata.name.as_ref() == Some(name))
         else {
             return Err(refuse(
-                "TableNotFound",
+                Reason::TableNotFound,
                 &format!("there is no Table {name} in this namespace"),
             ));
         };
         if *cluster.get_or_insert_with(|| table.storage_cluster()) != table.storage_cluster() {
             return Err(refuse(
-                "InvalidRoute",
+                Reason::InvalidRoute,
                 "its Table is in another StorageCluster than that of the first route",
             ));
         }
-        routes.push(completed(route, table).map_err(|text| refuse("InvalidRoute", text))?);
+        routes.push(completed(route, table).map_err(|text| refuse(Reason::InvalidRoute, text))?);
     }
     let config =
         json!({"roleArn": spec.role_arn, "allowedOrigins": spec.allowed_origins, "routes": routes});

@@ -6,10 +6,10 @@ use http::Uri;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::{OUTAGE, Observation, Report, UNKNOWN, lag_seconds, problem};
+use super::{Observation, Report, UNKNOWN, lag_seconds, problem};
 use crate::{
     crd::{
-        Migration,
+        Migration, Reason,
         migration::{MigrationStatus, RemoteTable},
     },
     names::STATE_TABLE,
@@ -63,7 +63,8 @@ struct Entry {
 ///
 /// The health of a migration that must not run.
 pub fn remote(migration: &Migration) -> Result<Remote<'_>, Health> {
-    let invalid = |message| Health::Terminal { available: false, reason: "InvalidSpec", message };
+    let invalid =
+        |message| Health::Terminal { available: false, reason: Reason::InvalidSpec, message };
     let spec = &migration.spec;
     let remote = match (&spec.source, &spec.target) {
         (Some(table), None) => Remote { table, is_source: true },
@@ -139,10 +140,10 @@ pub fn plan(
     let message = entry.message.clone().unwrap_or_default();
     let (phase, health) = match entry.phase.as_str() {
         DONE => (DONE, Health::Synced),
-        FAILED => (FAILED, Health::Terminal { available: false, reason: FAILED, message }),
+        FAILED => (FAILED, Health::Terminal { available: false, reason: Reason::Failed, message }),
         phase if is_recent => {
             let of_worker = match entry.outage {
-                Some(outage) => problem(OUTAGE, outage),
+                Some(outage) => problem(Reason::WorkerOutage, outage),
                 None => progress(phase, migration.spec.finish, &message),
             };
             (phase, health.worse(of_worker))
@@ -170,19 +171,21 @@ pub fn plan(
 
 fn progress(phase: &str, is_finishing: bool, note: &str) -> Health {
     let (reason, message) = match phase {
-        "Preparing" => ("Preparing", "the worker prepares the target table"),
-        "Copying" => ("Copying", "the worker copies the items"),
+        "Preparing" => (Reason::Preparing, "the worker prepares the target table"),
+        "Copying" => (Reason::Copying, "the worker copies the items"),
         "ReadyToSwitch" if !is_finishing => {
-            ("ReadyToSwitch", "stop all writers of the source table, then set spec.finish")
+            (Reason::ReadyToSwitch, "stop all writers of the source table, then set spec.finish")
         }
         "ReadyToSwitch" if !note.is_empty() => {
-            ("NotFinished", "to ask again, unset spec.finish and set it once more")
+            (Reason::NotFinished, "to ask again, unset spec.finish and set it once more")
         }
-        "Replaying" | "ReadyToSwitch" => ("Replaying", "the worker replays the source's stream"),
-        "Comparing" => ("Comparing", "the worker compares the tables"),
+        "Replaying" | "ReadyToSwitch" => {
+            (Reason::Replaying, "the worker replays the source's stream")
+        }
+        "Comparing" => (Reason::Comparing, "the worker compares the tables"),
         other => {
             return problem(
-                "StatusUnknown",
+                Reason::StatusUnknown,
                 format!("the worker reports the unknown phase {other}"),
             );
         }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::{OUTAGE, Observation, Report, STARTING, UNKNOWN, lag_seconds, problem};
+use super::{Observation, Report, UNKNOWN, lag_seconds, problem};
 use crate::{
     crd::{
-        Table, Trigger,
+        Reason, Table, Trigger,
         condition::{Condition, RECORDS_EXPIRED},
         trigger::{BlockedRecord, ExpiredRecords, LastError, StreamGap, TriggerStatus},
     },
@@ -59,7 +59,10 @@ pub fn readable_table<'a>(
 ) -> Result<&'a Table, Health> {
     let name = &trigger.spec.table;
     let table = table.ok_or_else(|| {
-        problem("TableNotFound", format!("spec.table: there is no Table {name} in this namespace"))
+        problem(
+            Reason::TableNotFound,
+            format!("spec.table: there is no Table {name} in this namespace"),
+        )
     })?;
     let status = table.status.as_ref();
     if status.is_some_and(|status| status.latest_stream_arn.is_some()) {
@@ -68,11 +71,15 @@ pub fn readable_table<'a>(
     let stream = table.spec.stream_specification.as_ref();
     if stream.is_some_and(|stream| stream.stream_enabled == Some(true)) {
         let message = format!("Table {name} has no stream yet");
-        return Err(Health::Progressing { available: false, reason: "WaitingForTable", message });
+        return Err(Health::Progressing {
+            available: false,
+            reason: Reason::WaitingForTable,
+            message,
+        });
     }
     let message =
         format!("spec.table: Table {name} has no stream; set its spec.streamSpecification");
-    Err(problem("StreamNotEnabled", message))
+    Err(problem(Reason::StreamNotEnabled, message))
 }
 
 /// Counts and losses stay as last known. State, lag and blocked records need a recent entry.
@@ -102,10 +109,15 @@ pub fn plan(trigger: &Trigger, observed: &Observation, now: Timestamp) -> Trigge
     let mut event = None;
     for Loss { reason, message, is_new } in losses(trigger, &status, &before) {
         if is_new && event.is_none() {
-            event = Some(EventDraft::warning(reason, &message));
+            event = Some(EventDraft::warning(reason.as_str(), &message));
         }
-        if reason == RECORDS_EXPIRED {
-            status.conditions.push(Condition::new(reason, true, reason, &message));
+        if reason == Reason::RecordsExpired {
+            status.conditions.push(Condition::new(
+                RECORDS_EXPIRED,
+                true,
+                reason.as_str(),
+                &message,
+            ));
         }
         if health == Health::Synced {
             health = Health::Recoverable { available: true, reason, message };
@@ -116,7 +128,7 @@ pub fn plan(trigger: &Trigger, observed: &Observation, now: Timestamp) -> Trigge
 
 /// Changes that the target has not got.
 struct Loss {
-    reason: &'static str,
+    reason: Reason,
     message: String,
     /// Whether the status before did not show it, or showed less.
     is_new: bool,
@@ -125,7 +137,7 @@ struct Loss {
 fn losses(trigger: &Trigger, now: &TriggerStatus, before: &TriggerStatus) -> Vec<Loss> {
     let times = |status: &TriggerStatus| status.expired.as_ref().map(|expired| expired.times);
     let expired = now.expired.as_ref().map(|expired| Loss {
-        reason: RECORDS_EXPIRED,
+        reason: Reason::RecordsExpired,
         message: format!(
             "records left the stream unread, last at {}; repair the target from the table, then a new spec.replayFrom clears this",
             expired.last_at
@@ -133,7 +145,7 @@ fn losses(trigger: &Trigger, now: &TriggerStatus, before: &TriggerStatus) -> Vec
         is_new: times(now) > times(before),
     });
     let gap = now.gap.as_ref().map(|gap| Loss {
-        reason: "StreamGap",
+        reason: Reason::StreamGap,
         message: format!(
             "the table's stream was disabled, and no stream has the changes from then until {}; {}",
             gap.until,
@@ -143,7 +155,7 @@ fn losses(trigger: &Trigger, now: &TriggerStatus, before: &TriggerStatus) -> Vec
     });
     // Without the number, which would make each further record an Event.
     let discarded = now.discarded.map(|_| Loss {
-        reason: "RecordsDiscarded",
+        reason: Reason::RecordsDiscarded,
         message: format!(
             "records were given up without a failure destination; {}",
             remedy(trigger)
@@ -171,8 +183,8 @@ fn delivery(trigger: &Trigger, entry: &Entry) -> Health {
     };
     match (trigger.spec.paused, entry.paused, entry.blocked.first()) {
         (true, true, _) => Health::Synced,
-        (true, false, _) => progressing("Pausing", "the workers have not paused yet"),
-        (false, true, _) => progressing("Resuming", "the workers are still paused"),
+        (true, false, _) => progressing(Reason::Pausing, "the workers have not paused yet"),
+        (false, true, _) => progressing(Reason::Resuming, "the workers are still paused"),
         (false, false, Some(blocked)) => {
             let BlockedRecord { shard_id, sequence_number, message, batch, .. } = blocked;
             let what = match batch.as_ref().filter(|batch| batch.records > 1) {
@@ -180,11 +192,11 @@ fn delivery(trigger: &Trigger, entry: &Entry) -> Health {
                 None => "record".to_owned(),
             };
             let message = format!("{what} {sequence_number} holds up shard {shard_id}: {message}");
-            Health::Recoverable { available: true, reason: "RecordBlocked", message }
+            Health::Recoverable { available: true, reason: Reason::RecordBlocked, message }
         }
         (false, false, None) => match (&entry.outage, entry.lag_millis) {
-            (Some(outage), _) => problem(OUTAGE, outage.message.clone()),
-            (None, None) => progressing(STARTING, "not every shard is being read yet"),
+            (Some(outage), _) => problem(Reason::WorkerOutage, outage.message.clone()),
+            (None, None) => progressing(Reason::Starting, "not every shard is being read yet"),
             (None, Some(_)) => Health::Synced,
         },
     }
