@@ -22,7 +22,7 @@ use crate::{
         EventDraft, Health,
         access::{
             Entities, Entity, Kind, Settings,
-            changes::{changes, lock},
+            changes::{changes, lock, withdrawal},
             wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
         },
         dependent::waiting_for,
@@ -33,8 +33,8 @@ use crate::{
 
 pub(super) use self::schedule::start;
 
-/// Enough to create a policy, create a role, attach the one to the other, unlock the role, and see the result.
-const ROUNDS_MAX: usize = 5;
+/// Enough to revoke, create a policy, create a role, attach the one to the other, clean up, unlock the role, and see the result.
+const ROUNDS_MAX: usize = 7;
 /// As long as a session.
 const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
 
@@ -57,11 +57,13 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
     }
     let mut all =
         discovery::objects(namespace, is_used.contains(&true), context).await?.by_cluster();
-    for (cluster, is_used) in clusters.iter().zip(is_used) {
-        // A restore brings entities back whose objects may be gone.
-        if is_used || cluster.spec.restore.is_some() {
-            all.entry(cluster.name_any()).or_default();
-        }
+    // A restore brings entities back whose objects may be gone.
+    let used =
+        clusters.iter().zip(is_used).filter(|(it, is_used)| *is_used || it.spec.restore.is_some());
+    let used: Vec<String> = used.map(|(cluster, _)| cluster.name_any()).collect();
+    all.retain(|name, objects| !objects.is_empty() || used.contains(name));
+    for name in used {
+        all.entry(name).or_default();
     }
     let (mut reports, mut result) = (grants::Reports::default(), Ok(!all.is_empty()));
     for (name, objects) in &all {
@@ -118,7 +120,12 @@ async fn converge(
     if objects.is_empty() && live.is_empty() {
         return Ok(Outcome::default());
     }
-    context.kubernetes.converge(&client_settings(cluster)).await.map_err(apply_failed)?;
+    let settings = context.kubernetes.converge(&client_settings(cluster)).await;
+    let settings = settings.map(drop).map_err(apply_failed);
+    // The ConfigMap comes before the first entity. Later, a refusal of it must not hold up revocations.
+    if live.is_empty() {
+        settings.clone()?;
+    }
     let mut outcome = apply(cluster, objects, live, iam.as_ref(), context)
         .await
         .map_err(|error| call_failed(&error))?;
@@ -146,7 +153,7 @@ async fn converge(
                 .await;
         }
     }
-    Ok(outcome)
+    settings.map(|()| outcome)
 }
 
 /// Plans and calls until nothing is left but what IAM refuses.
@@ -190,7 +197,8 @@ async fn round(
     iam: &dyn IamService,
 ) -> Result<bool, ServiceError> {
     let (mut has_changed, mut has_new_policy, mut refused) = (false, false, None);
-    for (entity, call) in changes(&outcome.wanted, &outcome.live, &cluster.spec.account_id) {
+    let account = &cluster.spec.account_id;
+    for (entity, call) in changes(&outcome.wanted, &outcome.live, account) {
         // The new policy may be the missing one, and a needless lock would interrupt applications.
         if has_new_policy && entity.kind != Kind::Policy {
             break;
@@ -217,7 +225,11 @@ async fn round(
             }
             Err(error @ ServiceError::Refused { .. }) => {
                 let mut health = call_failed(&error);
-                if outcome.wanted.entities.contains_key(&entity)
+                if let Some(call) = withdrawal(&outcome.wanted, &entity, &call, account) {
+                    has_changed |= iam.call(&call).await.is_ok();
+                } else if call.action == "CreatePolicyVersion" {
+                    health.append("; the previous document still applies");
+                } else if outcome.wanted.entities.contains_key(&entity)
                     && let Some(lock) =
                         outcome.live.get(&entity).and_then(|live| lock(&entity, live))
                 {
@@ -282,7 +294,7 @@ async fn report_all(
         }
         status
     };
-    reports.add(objects, &health);
+    reports.add(objects, outcome.is_ok(), &health);
     if let (Some(cluster), Err(Health::Recoverable { message, .. })) = (cluster, outcome)
         && cluster_state(cluster) == ClusterState::Available
         && objects.is_empty()

@@ -129,7 +129,7 @@ async fn converge(
     }
     let mut status = status(before, &plan);
     Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
-    await_grants(table, &mut plan, context);
+    await_grants(table, &mut plan, &mut status, context);
     if cache::may_wait(table, &plan.health, context.now()) {
         let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
         let caches = context.kubernetes.namespaced::<DaxCluster>(namespace);

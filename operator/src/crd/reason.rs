@@ -113,6 +113,7 @@ reasons! {
     TableNotActive,
     TableNotFound,
     TlsSecretNotUsable,
+    TooManyGrants,
     Unavailable,
     UnderReplicated,
     Unreachable,

@@ -198,6 +198,18 @@ pub const DEFAULT_STORAGE_CLUSTER: &str = "default";
 /// The key of a table whose `sseSpecification` is enabled and names none.
 pub const MANAGED_KEY: &str = "alias/aws/dynamodb";
 
+impl Table {
+    /// The part of the status that ACK does not have.
+    pub fn stator_status(&self) -> Option<&TableStatorStatus> {
+        self.status.as_ref()?.stator.as_ref()
+    }
+
+    /// Whether the manifest has grants, or a revocation of its last ones is still due.
+    pub fn uses_grants(&self) -> bool {
+        !self.spec.grants().is_empty() || self.stator_status().is_some_and(|it| it.has_grants)
+    }
+}
+
 impl TableSpec {
     pub fn grants(&self) -> &[Grant] {
         self.stator.as_ref().and_then(|stator| stator.access.as_deref()).unwrap_or_default()

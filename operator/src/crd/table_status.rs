@@ -75,6 +75,9 @@ pub struct TableStatorStatus {
     /// value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub managed_fields: Vec<String>,
+    /// Whether the table has grants, or had some whose revocation does not hold yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_grants: bool,
     /// The key of `sseSpecification`, by the name that the operator last applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_name: Option<String>,

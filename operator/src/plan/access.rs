@@ -4,6 +4,7 @@
 //! revocation needs no finalizer.
 
 pub mod changes;
+pub mod grants;
 pub mod keys;
 pub mod pods;
 pub mod wanted;
@@ -22,6 +23,10 @@ pub const PATH: &str = "/stator-operator/";
 pub const OWNER_TAG: &str = "stator.dev/owner";
 const SERVICE_ACCOUNT_PREFIX: &str = "serviceaccount_";
 const NAME_BYTES_MAX: usize = 64;
+/// IAM's quota for the characters of all inline policies of a role, without white space.
+const ROLE_INLINE_SIZE_MAX: usize = 10_240;
+/// The same for a user.
+const USER_INLINE_SIZE_MAX: usize = 2_048;
 
 /// The kinds of IAM entities that the operator manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,6 +91,19 @@ impl Entity {
     /// Whether this is a role that [`Self::of_service_account`] names.
     pub fn is_of_service_account(&self) -> bool {
         self.kind == Kind::Role && self.name.starts_with(SERVICE_ACCOUNT_PREFIX)
+    }
+
+    /// A managed policy with those grants of this role that its inline policies have no room for. Numbers start at 1.
+    pub fn overflow_policy(&self, number: usize) -> Self {
+        Self { kind: Kind::Policy, name: format!("{}+{number}", self.name) }
+    }
+
+    /// The role for which [`Self::overflow_policy`] names this entity, if any.
+    pub fn role_of_overflow_policy(&self) -> Option<Self> {
+        let (role, number) = self.name.rsplit_once('+')?;
+        let role = Self::new(Kind::Role, role);
+        let is_one = self.kind == Kind::Policy && number.parse::<usize>().is_ok();
+        (is_one && role.is_of_service_account()).then_some(role)
     }
 
     /// Returns the entity's ARN in the account with the id `account`.

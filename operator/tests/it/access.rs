@@ -16,13 +16,13 @@ use stator_operator::{
 
 use crate::world::{PODS, SECRETS, STORAGE, TABLE, World};
 
-const GROUP: &str = "/apis/stator.dev/v1alpha1";
+pub(crate) const GROUP: &str = "/apis/stator.dev/v1alpha1";
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 const JWKS: &str = "/openid/v1/jwks";
-const WEB: &str = "role/stator-operator/serviceaccount_web";
-const USER: &str = "user/stator-operator/accesskey_ci";
+pub(crate) const WEB: &str = "role/stator-operator/serviceaccount_web";
+pub(crate) const USER: &str = "user/stator-operator/accesskey_ci";
 
-async fn world() -> World {
+pub(crate) async fn world() -> World {
     let world = World::new();
     world.bring_up().await;
     world.api.put(GROUP, json!({"metadata": {}, "resources": [{"name": "roles"}, {"name": "policies"}, {"name": "accesskeys"}]}));
@@ -32,26 +32,26 @@ async fn world() -> World {
 }
 
 impl World {
-    async fn access_pass(&self) {
+    pub(crate) async fn access_pass(&self) {
         self.a_moment_passes();
         self.database.iam.0.lock().now = self.clock.now().try_into().unwrap();
         Box::pin(reconcile_access("shop", &self.context)).await.unwrap();
     }
 
-    async fn grant(&self, level: Option<&str>) {
+    pub(crate) async fn grant(&self, level: Option<&str>) {
         let access = level.map(|level| json!([{"serviceAccount": "web", "level": level}]));
         self.api.change(TABLE, json!({"spec": {"stator": {"access": access}}}));
         self.access_pass().await;
         self.pass().await;
     }
 
-    async fn declare(&self, path: &str, kind: &str, spec: Value) -> String {
+    pub(crate) async fn declare(&self, path: &str, kind: &str, spec: Value) -> String {
         let path = self.apply(&format!("{GROUP}/namespaces/shop/{path}"), kind, spec);
         self.access_pass().await;
         path
     }
 
-    fn entity(&self, key: &str) -> Option<Settings> {
+    pub(crate) fn entity(&self, key: &str) -> Option<Settings> {
         self.database.iam.0.lock().entities.get(key).cloned()
     }
 

@@ -1,4 +1,4 @@
-//! IAM in memory, with its conflicts and its limit of two keys. Lists of entities have one entry a page.
+//! IAM in memory, with its conflicts and its quotas. Lists of entities have one entry a page.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) entities: BTreeMap<String, Settings>,
     pub(crate) calls: Vec<Call>,
     pub(crate) now: Timestamp,
+    /// Actions that are refused, as by an account that has used up its space.
+    pub(crate) refused: Vec<&'static str>,
 }
 
 const PREFIX: &str = "arn:aws:iam::000000000000:";
@@ -59,6 +61,10 @@ impl State {
             }
             _ => (Kind::Policy, "policy"),
         };
+        let is_too_large = get("PolicyDocument").is_some_and(|text| text.len() > 6_144);
+        if self.refused.contains(&call.action.as_str()) || (kind == Kind::Policy && is_too_large) {
+            return Err("LimitExceeded");
+        }
         let mut all = self.entities.keys().filter(|key| key.starts_with(prefix));
         if call.parameters.is_empty() {
             return Ok(xml("Arn", all.map(|key| format!("{PREFIX}{key}"))));
@@ -120,7 +126,16 @@ impl State {
         let get = |name: &str| call.parameters[name].clone();
         match action {
             "Put*Keys" => (),
-            "Put*Policy" => drop(own.inline.insert(get("PolicyName"), get("PolicyDocument"))),
+            "Put*Policy" => {
+                let mut inline = own.inline.clone();
+                inline.insert(get("PolicyName"), get("PolicyDocument"));
+                let size_max = if key.starts_with("user") { 2_048 } else { 10_240 };
+                if inline.values().map(String::len).sum::<usize>() > size_max {
+                    return Err("LimitExceeded");
+                }
+                own.inline = inline;
+            }
+            "Attach*Policy" if own.attached.len() == 20 => return Err("LimitExceeded"),
             "Delete*Policy" => drop(own.inline.remove(&get("PolicyName"))),
             "Attach*Policy" => assert!(own.attached.insert(get("PolicyArn"))),
             "Detach*Policy" => assert!(own.attached.remove(&get("PolicyArn"))),

@@ -21,6 +21,7 @@ mod fake_state;
 mod fences;
 mod founding;
 mod global_tables;
+mod grants;
 mod hibernation;
 mod issuers;
 mod leaders;

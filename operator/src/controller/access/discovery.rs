@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::{
     controller::Context,
-    crd::{Migration, Trigger},
+    crd::{Migration, Table, Trigger},
     plan::access::{wanted::Objects, workers::WorkerAccess},
 };
 
@@ -42,7 +42,7 @@ pub(super) async fn objects(
     let kubernetes = &context.kubernetes;
     let mut objects =
         Objects { tables: kubernetes.list(namespace, None).await?, ..Objects::default() };
-    let is_used = is_used || objects.tables.iter().any(|table| !table.spec.grants().is_empty());
+    let is_used = is_used || objects.tables.iter().any(Table::uses_grants);
     let (mut triggers, mut migrations) = (Vec::<Trigger>::new(), Vec::<Migration>::new());
     for plural in installed(context).await? {
         let listed = match plural.as_str() {

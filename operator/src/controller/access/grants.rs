@@ -10,6 +10,7 @@ use crate::{
         Reason, Table,
         access::{AccessKey, Policy, Role},
         condition::{READY, find},
+        table::TableStatus,
     },
     plan::{
         Health,
@@ -28,8 +29,15 @@ pub(in crate::controller) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn add(&mut self, objects: &Objects, health: &dyn Fn(&ObjectMeta) -> Health) {
-        let tables = objects.tables.iter().map(|table| &table.metadata);
+    /// Without `is_known`, IAM could not be read. That does not concern a Table that never had grants.
+    pub(super) fn add(
+        &mut self,
+        objects: &Objects,
+        is_known: bool,
+        health: &dyn Fn(&ObjectMeta) -> Health,
+    ) {
+        let tables = objects.tables.iter().filter(|table| is_known || table.uses_grants());
+        let tables = tables.map(|table| &table.metadata);
         for object in tables.chain(objects.workers.iter().map(|worker| &worker.object)) {
             self.health.insert((object.uid.clone(), object.generation), health(object));
         }
@@ -50,7 +58,7 @@ pub(super) fn publish(namespace: &str, reports: Reports, context: &Context) {
     }
 }
 
-/// How the role of an object's workers stands. `None` until it is known for the present spec.
+/// How the grants of a Table stand, or the role of an object's workers. `None` until it is known for the present spec.
 pub(in crate::controller) fn role_health(object: &ObjectMeta, context: &Context) -> Option<Health> {
     let all = context.access.lock();
     all.get(object.namespace.as_ref()?)?
@@ -59,31 +67,37 @@ pub(in crate::controller) fn role_health(object: &ObjectMeta, context: &Context)
         .cloned()
 }
 
-/// A Table is ready only when its grants hold.
-pub(in crate::controller) fn await_grants(table: &Table, plan: &mut TablePlan, context: &Context) {
-    if table.spec.grants().is_empty() || plan.health != Health::Synced {
+/// A Table is ready only when its grants and its revocations hold.
+pub(in crate::controller) fn await_grants(
+    table: &Table,
+    plan: &mut TablePlan,
+    status: &mut TableStatus,
+    context: &Context,
+) {
+    let found = role_health(&table.metadata, context);
+    let is_pending =
+        found.as_ref().map_or_else(|| table.uses_grants(), |found| *found != Health::Synced);
+    status.stator.get_or_insert_default().has_grants =
+        is_pending || !table.spec.grants().is_empty();
+    if !is_pending || plan.health != Health::Synced {
         return;
     }
-    let generation = table.metadata.generation;
-    let all = context.access.lock();
-    let reports = all.get(&table.namespace().unwrap_or_default());
     let ready = table.status.as_ref().and_then(|status| find(&status.conditions, READY));
-    (plan.health, plan.again) = match reports
-        .and_then(|reports| reports.health.get(&(table.uid(), generation)))
-    {
-        Some(Health::Synced) => return,
+    let was_ready = ready.is_some_and(|ready| {
+        ready.is_true() && ready.observed_generation == table.metadata.generation
+    });
+    (plan.health, plan.again) = match found {
         // The operator has just started.
-        None if ready
-            .is_some_and(|ready| ready.is_true() && ready.observed_generation == generation) =>
-        {
-            return;
-        }
+        None if was_ready => return,
         Some(health) => {
             let (reason, message) =
                 (health.reason(), format!("spec.stator.access: {}", health.words().1));
             match health {
                 Health::Recoverable { .. } => {
                     (Health::Recoverable { available: true, reason, message }, Some(LATER))
+                }
+                _ if reason == Reason::WaitingForStorageCluster => {
+                    (Health::Progressing { available: true, reason, message }, Some(LATER))
                 }
                 _ => (Health::Progressing { available: true, reason, message }, Some(SOON)),
             }

@@ -72,6 +72,7 @@ async fn watch(kind: ApiResource, due: &Due, context: &Context) {
                 let namespace = object.metadata.namespace.unwrap_or_default();
                 if kind.kind != "Table"
                     || object.data.pointer("/spec/stator/access").is_some()
+                    || object.data.pointer("/status/stator/hasGrants").is_some()
                     || context.access.lock().contains_key(&namespace)
                 {
                     due.lock().insert(namespace, Instant::now());

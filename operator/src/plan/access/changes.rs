@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::{
-    Call, Entities, Entity, Kind, OWNER_TAG, PATH, Settings,
+    Call, Entities, Entity, Kind, OWNER_TAG, PATH, ROLE_INLINE_SIZE_MAX, Settings,
+    USER_INLINE_SIZE_MAX,
     wanted::{Wanted, document},
 };
 use crate::diff::is_same_json;
@@ -34,8 +35,8 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
                 let mut calls = update(entity, settings, live, account);
                 calls.extend(additions(entity, settings, live));
                 calls.extend(removals(entity, settings, live));
-                if calls.is_empty() && !settings.inline.contains_key(LOCK) {
-                    calls.extend(unlock(entity, live));
+                if calls.is_empty() {
+                    calls.extend(unlock(entity, settings, live));
                 }
                 calls
             }
@@ -56,17 +57,65 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
     all
 }
 
-/// `None` if the entity is locked already, or needs no lock: the grants of Tables contain no `Deny`.
+/// The call that denies the entity everything. `None` if it is locked already, or needs no lock: the grants of Tables contain no
+/// `Deny`.
+///
+/// If the inline policies leave no room for the lock, it takes the place of the largest one.
 pub fn lock(entity: &Entity, live: &Settings) -> Option<Call> {
-    let deny = document(&json!({"Effect": "Deny", "Action": "*", "Resource": "*"}));
-    let can_deny =
-        matches!(entity.kind, Kind::Role | Kind::User) && !entity.is_of_service_account();
-    (can_deny && differs(&deny, live.inline.get(LOCK)))
-        .then(|| entity.call("Put*Policy").with("PolicyName", LOCK).with("PolicyDocument", &deny))
+    let size_max = match entity.kind {
+        Kind::Role if !entity.is_of_service_account() => ROLE_INLINE_SIZE_MAX,
+        Kind::User => USER_INLINE_SIZE_MAX,
+        _ => return None,
+    };
+    let deny = deny_all();
+    if live.inline.values().any(|text| is_same_json(text, &deny)) {
+        return None;
+    }
+    let size = |text: &str| text.chars().filter(|it| !it.is_ascii_whitespace()).count();
+    let used: usize = live.inline.values().map(|text| size(text)).sum();
+    let largest = live.inline.iter().max_by_key(|(_, text)| size(text));
+    let name = largest.filter(|_| used + size(&deny) > size_max).map_or(LOCK, |(name, _)| name);
+    Some(put(entity, name, &deny))
 }
 
-fn unlock(entity: &Entity, live: &Settings) -> Option<Call> {
-    live.inline.contains_key(LOCK).then(|| entity.call("Delete*Policy").with("PolicyName", LOCK))
+/// The call that ends all grants of a policy, after IAM has refused the call that only takes some of them away.
+///
+/// A new version of a managed policy needs space in the account. The next plans add the remaining grants again.
+pub fn withdrawal(wanted: &Wanted, entity: &Entity, refused: &Call, account: &str) -> Option<Call> {
+    match refused.action.as_str() {
+        "PutRolePolicy" if wanted.narrowing.contains(entity) => Some(
+            entity.call("Delete*Policy").with("PolicyName", refused.parameters.get("PolicyName")?),
+        ),
+        "CreatePolicyVersion" => {
+            let role = entity.role_of_overflow_policy()?;
+            let detach = role.call("Detach*Policy").with("PolicyArn", &entity.arn(account));
+            wanted.narrowing.contains(&role).then_some(detach)
+        }
+        _ => None,
+    }
+}
+
+fn deny_all() -> String {
+    document(&json!({"Effect": "Deny", "Action": "*", "Resource": "*"}))
+}
+
+/// The name of the inline policy that is the entity's [`lock`].
+fn lock_name<'a>(wanted: &Settings, live: &'a Settings) -> Option<&'a String> {
+    let deny = deny_all();
+    let mut denying = live.inline.iter().filter(|(_, text)| is_same_json(text, &deny));
+    denying.find(|(name, _)| differs(&deny, wanted.inline.get(*name))).map(|(name, _)| name)
+}
+
+fn unlock(entity: &Entity, wanted: &Settings, live: &Settings) -> Option<Call> {
+    let name = lock_name(wanted, live)?;
+    Some(match wanted.inline.get(name) {
+        Some(text) => put(entity, name, text),
+        None => entity.call("Delete*Policy").with("PolicyName", name),
+    })
+}
+
+fn put(entity: &Entity, name: &str, document: &str) -> Call {
+    entity.call("Put*Policy").with("PolicyName", name).with("PolicyDocument", document)
 }
 
 fn create(entity: &Entity, wanted: &Settings) -> Option<Call> {
@@ -131,11 +180,12 @@ fn additions(entity: &Entity, wanted: &Settings, live: &Settings) -> Vec<Call> {
         .attached
         .difference(&live.attached)
         .map(|arn| entity.call("Attach*Policy").with("PolicyArn", arn));
-    let changed = wanted.inline.iter().filter(|(name, text)| differs(text, live.inline.get(*name)));
-    let put = changed.map(|(name, text)| {
-        entity.call("Put*Policy").with("PolicyName", name).with("PolicyDocument", text)
-    });
-    attach.chain(put).collect()
+    let lock = lock_name(wanted, live);
+    let changed = wanted
+        .inline
+        .iter()
+        .filter(|(name, text)| Some(*name) != lock && differs(text, live.inline.get(*name)));
+    attach.chain(changed.map(|(name, text)| put(entity, name, text))).collect()
 }
 
 fn removals(entity: &Entity, wanted: &Settings, live: &Settings) -> Vec<Call> {
@@ -143,8 +193,9 @@ fn removals(entity: &Entity, wanted: &Settings, live: &Settings) -> Vec<Call> {
         .attached
         .difference(&wanted.attached)
         .map(|arn| entity.call("Detach*Policy").with("PolicyArn", arn));
+    let lock = lock_name(wanted, live);
     let gone =
-        live.inline.keys().filter(|name| *name != LOCK && !wanted.inline.contains_key(*name));
+        live.inline.keys().filter(|name| Some(*name) != lock && !wanted.inline.contains_key(*name));
     detach.chain(gone.map(|name| entity.call("Delete*Policy").with("PolicyName", name))).collect()
 }
 
@@ -164,7 +215,7 @@ fn delete(entity: &Entity, live: &Settings, account: &str) -> Vec<Call> {
                 .iter()
                 .map(|key| entity.call("DeleteAccessKey").with("AccessKeyId", &key.id));
             keys.chain(removals(entity, &Settings::default(), live))
-                .chain(unlock(entity, live))
+                .chain(unlock(entity, &Settings::default(), live))
                 .chain([entity.call("Delete*")])
                 .collect()
         }

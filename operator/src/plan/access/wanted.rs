@@ -5,47 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube::{ResourceExt as _, core::ObjectMeta};
 use serde_json::{Value, json};
 
-use super::{Entities, Entity, Kind, Settings, workers::WorkerAccess};
+use super::{
+    Entities, Entity, Kind, Settings,
+    grants::{Grants, Layout, Level, layout},
+    workers::WorkerAccess,
+};
 use crate::{
     crd::{
         Reason, StorageCluster, Table,
         access::{AccessKey, PermissionsSpec, Policy, Role},
         table::DEFAULT_STORAGE_CLUSTER,
     },
+    diff::is_same_json,
     names::{FIELD_MANAGER, StorageNames},
     plan::{Health, creation_order},
 };
 
-/// A transaction needs the actions of its parts.
-const READ: [&str; 12] = [
-    "GetItem",
-    "BatchGetItem",
-    "Query",
-    "Scan",
-    "ConditionCheckItem",
-    "PartiQLSelect",
-    "DescribeTable",
-    "DescribeTimeToLive",
-    "ListTagsOfResource",
-    "DescribeStream",
-    "GetShardIterator",
-    "GetRecords",
-];
-const WRITE: [&str; 7] = [
-    "PutItem",
-    "UpdateItem",
-    "DeleteItem",
-    "BatchWriteItem",
-    "PartiQLInsert",
-    "PartiQLUpdate",
-    "PartiQLDelete",
-];
 const SESSION_SECONDS: i32 = 3600;
 
 /// The objects of one storage cluster, the oldest first.
 #[derive(Debug, Default)]
 pub struct Objects {
-    /// Only those with grants.
+    /// Also those without grants, whose last revocation may still be due.
     pub tables: Vec<Table>,
     /// The `Role` objects. Each asks for an IAM role.
     pub roles: Vec<Role>,
@@ -70,7 +51,7 @@ impl Objects {
         for table in self.tables {
             let name = table.spec.storage_cluster().to_owned();
             let is_first = seen.insert((name.clone(), table.spec.table_name.clone()));
-            if is_first && stays(&table.metadata) && !table.spec.grants().is_empty() {
+            if is_first && stays(&table.metadata) {
                 all.entry(name).or_default().tables.push(table);
             }
         }
@@ -92,9 +73,9 @@ impl Objects {
         all
     }
 
-    /// Whether no object asks for any entity.
+    /// Whether no object asks for any entity, or waits for a revocation.
     pub fn is_empty(&self) -> bool {
-        self.tables.is_empty()
+        !self.tables.iter().any(Table::uses_grants)
             && self.roles.is_empty()
             && self.policies.is_empty()
             && self.keys.is_empty()
@@ -109,8 +90,12 @@ pub struct Wanted {
     pub entities: Entities,
     /// Entities that cannot be as wanted, and why. Such a role or user is denied everything: a missing policy might contain a `Deny`.
     pub blocked: BTreeMap<Entity, Health>,
+    /// The roles of service accounts that are only losing rights in this plan.
+    pub narrowing: BTreeSet<Entity>,
     /// What each object depends on, by its uid.
     needs: BTreeMap<String, Vec<Entity>>,
+    /// The objects that are not ready even if no call is refused, by their uids.
+    unready: BTreeMap<String, Health>,
 }
 
 impl Wanted {
@@ -126,7 +111,9 @@ impl Wanted {
         for policy in &objects.policies {
             let (entity, document) =
                 (policy_entity(policy), Some(policy.spec.policy_document.clone()));
-            if builder.claim(&policy.metadata, &entity) {
+            if entity.role_of_overflow_policy().is_some() {
+                builder.name_is_taken(&policy.metadata);
+            } else if builder.claim(&policy.metadata, &entity) {
                 builder.policies.insert(policy.name_any(), entity.clone());
                 builder
                     .wanted
@@ -134,7 +121,7 @@ impl Wanted {
                     .insert(entity, Settings { document, ..Settings::default() });
             }
         }
-        builder.add_grants(&objects.tables);
+        builder.add_grants(objects);
         for worker in &objects.workers {
             builder.add_worker(worker);
         }
@@ -156,15 +143,16 @@ impl Wanted {
 
     /// `unfinished` are the entities that are not as wanted.
     pub fn health(&self, object: &ObjectMeta, unfinished: &BTreeMap<Entity, Health>) -> Health {
-        let Some(needs) = object.uid.as_ref().and_then(|uid| self.needs.get(uid)) else {
-            let message =
-                "spec.name: another object of this namespace has this name in IAM".to_owned();
-            return Health::Terminal { available: false, reason: Reason::NameTaken, message };
-        };
-        let problems = needs
-            .iter()
-            .filter_map(|entity| self.blocked.get(entity).or_else(|| unfinished.get(entity)));
-        problems.cloned().fold(Health::Synced, Health::worse)
+        let uid = object.uid.as_deref().unwrap_or_default();
+        let needs = self.needs.get(uid).into_iter().flatten();
+        let problems =
+            needs.filter_map(|entity| self.blocked.get(entity).or_else(|| unfinished.get(entity)));
+        self.unready
+            .get(uid)
+            .into_iter()
+            .chain(problems)
+            .cloned()
+            .fold(Health::Synced, Health::worse)
     }
 }
 
@@ -201,8 +189,25 @@ impl Builder<'_> {
         let is_free = !self.wanted.entities.contains_key(entity);
         if is_free {
             self.need(object, entity.clone());
+        } else {
+            self.name_is_taken(object);
         }
         is_free
+    }
+
+    fn name_is_taken(&mut self, object: &ObjectMeta) {
+        let message = "spec.name: another object of this namespace has this name in IAM".to_owned();
+        self.hold(
+            object,
+            Health::Terminal { available: false, reason: Reason::NameTaken, message },
+        );
+    }
+
+    /// Keeps the object from being ready.
+    fn hold(&mut self, object: &ObjectMeta, health: Health) {
+        let uid = object.uid.clone().unwrap_or_default();
+        let known = self.wanted.unready.remove(&uid).unwrap_or(Health::Synced);
+        self.wanted.unready.insert(uid, known.worse(health));
     }
 
     fn need(&mut self, object: &ObjectMeta, entity: Entity) {
@@ -243,41 +248,79 @@ impl Builder<'_> {
         }
     }
 
-    fn add_grants(&mut self, tables: &[Table]) {
-        let spec = &self.cluster.spec;
-        // The resources to read, and those to write.
-        let mut accounts = BTreeMap::<&str, [BTreeSet<String>; 2]>::new();
-        for table in tables {
-            let arn = format!(
-                "arn:aws:dynamodb:{}:{}:table/{}",
-                spec.region, spec.account_id, table.spec.table_name
-            );
-            self.need(&table.metadata, self.provider());
+    fn add_grants(&mut self, objects: &Objects) {
+        let mut accounts = BTreeMap::<&str, Grants>::new();
+        for table in &objects.tables {
             for grant in table.spec.grants() {
-                self.need(&table.metadata, Entity::of_service_account(&grant.service_account));
-                let [read, write] = accounts.entry(&grant.service_account).or_default();
-                read.extend([arn.clone(), format!("{arn}/*")]);
-                write.extend((grant.level == "write").then(|| arn.clone()));
+                let level = if grant.level == "write" { Level::Write } else { Level::Read };
+                let grants = accounts.entry(&grant.service_account).or_default();
+                grants.insert(table.spec.table_name.clone(), level);
+            }
+            if !table.spec.grants().is_empty() {
+                self.need(&table.metadata, self.provider());
             }
         }
-        for (account, [read, write]) in accounts {
-            let mut settings = Settings {
-                document: self.trust(&[account.to_owned()]),
-                session_seconds: Some(SESSION_SECONDS.to_string()),
-                ..Settings::default()
-            };
-            for (name, actions, resources) in
-                [("read", READ.as_slice(), read), ("write", &WRITE, write)]
-            {
-                if !resources.is_empty() {
-                    let actions: Vec<String> =
-                        actions.iter().map(|action| format!("dynamodb:{action}")).collect();
-                    let statement =
-                        json!({"Effect": "Allow", "Action": actions, "Resource": resources});
-                    settings.inline.insert(name.to_owned(), document(&statement));
+        let (live, spec) = (self.live, &self.cluster.spec);
+        for (account, grants) in &accounts {
+            let role = Entity::of_service_account(account);
+            let layout = layout(&role, grants, live, spec);
+            let document = self.trust(&[(*account).to_owned()]);
+            let live_trust = live.get(&role).and_then(|live| live.document.as_ref());
+            let is_trusted = document
+                .as_ref()
+                .zip(live_trust)
+                .is_some_and(|(ours, live)| is_same_json(ours, live));
+            for table in &objects.tables {
+                let name = &table.spec.table_name;
+                if layout.unplaced.contains(name) {
+                    self.hold(&table.metadata, too_many_grants(account));
+                } else if grants.contains_key(name)
+                    && (!is_trusted || layout.held.get(name) != grants.get(name))
+                {
+                    let message = format!("the grant for {account} is not in force yet");
+                    self.await_role(table, &role, &layout, message);
                 }
             }
-            self.wanted.entities.insert(Entity::of_service_account(account), settings);
+            self.await_revocations(&objects.tables, &role, &layout);
+            for (policy, document) in layout.overflow {
+                let settings = Settings { document: Some(document), ..Settings::default() };
+                self.wanted.entities.insert(policy, settings);
+            }
+            let settings = Settings {
+                document,
+                session_seconds: Some(SESSION_SECONDS.to_string()),
+                inline: layout.inline,
+                attached: layout.attached,
+                ..Settings::default()
+            };
+            self.wanted.entities.insert(role, settings);
+        }
+        // These have lost their last grant.
+        for role in live.keys().filter(|entity| entity.is_of_service_account()) {
+            let has_object = objects.roles.iter().any(|object| role_entity(object) == *role);
+            if !has_object && !self.wanted.entities.contains_key(role) {
+                let layout = layout(role, &Grants::new(), live, spec);
+                self.await_revocations(&objects.tables, role, &layout);
+            }
+        }
+    }
+
+    fn await_revocations(&mut self, tables: &[Table], role: &Entity, layout: &Layout) {
+        if !layout.excess.is_empty() {
+            self.wanted.narrowing.insert(role.clone());
+        }
+        for table in tables.iter().filter(|it| layout.excess.contains(&it.spec.table_name)) {
+            let message = format!("the role {} still has a revoked grant", role.name);
+            self.await_role(table, role, layout, message);
+        }
+    }
+
+    /// Keeps a Table from being ready, and lets it show why IAM refuses a change of the role or its policies.
+    fn await_role(&mut self, table: &Table, role: &Entity, layout: &Layout, message: String) {
+        let health = Health::Progressing { available: true, reason: Reason::Updating, message };
+        self.hold(&table.metadata, health);
+        for entity in layout.overflow.keys().chain([role]) {
+            self.need(&table.metadata, entity.clone());
         }
     }
 
@@ -367,6 +410,14 @@ impl Builder<'_> {
             "Condition": {"StringEquals": {format!("{issuer}:sub"): subjects, format!("{issuer}:aud"): names.audience()}},
         })))
     }
+}
+
+fn too_many_grants(account: &str) -> Health {
+    let message = format!(
+        "the role of service account {account} has no room for another table: remove other grants, or give its pods a Role whose \
+         policy names the tables by a wildcard"
+    );
+    Health::Recoverable { available: true, reason: Reason::TooManyGrants, message }
 }
 
 pub(super) fn document(statement: &Value) -> String {
