@@ -147,9 +147,9 @@ storageCluster:
   podAntiAffinityType: auto
   # Requests and limits of each storage node. Raise them with more data or connections.
   # The processor request defaults to 250m, and to 100m where `auto` has found one Kubernetes node.
-  # A Kubernetes node that runs short of memory first evicts pods that use more than their request.
+  # The memory request defaults to what a node with full caches uses under its limit: 800Mi of 2Gi. Where `auto` has found one
+  # Kubernetes node, it is at most 512Mi. A Kubernetes node that runs short of memory first evicts pods that exceed their request.
   resources:
-    requests: {memory: 512Mi}
     limits: {memory: 2Gi}
 
 # The DaxCluster `default`, which the operator creates together with the StorageCluster `default`.

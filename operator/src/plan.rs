@@ -17,6 +17,7 @@ pub mod global_table;
 pub mod grace;
 pub mod hibernation;
 pub mod kube_nodes;
+pub mod memory;
 pub mod placement;
 pub mod progress;
 pub mod refusal;

@@ -25,7 +25,7 @@ def test_the_operator_chooses_the_spread_unless_a_value_does() -> None:
 
 def test_the_operator_chooses_the_processor_request_and_a_limit_does_not_raise_it() -> None:
     def request(resources: object) -> object:
-        return default_cluster({"resources": resources})["resources"]["requests"].get("cpu")
+        return default_cluster({"resources": resources})["resources"].get("requests", {}).get("cpu")
 
     assert request({}) is None
     assert request({"limits": {"cpu": 4}}) == "250m"

@@ -38,6 +38,9 @@ pub const SPREAD: &str = "spread";
 /// A variable, because an older image would refuse the flag.
 pub const REPLICATION_LISTEN: &str = "STATOR_REPLICATION_LISTEN";
 
+/// The variable with the container's CPU request, by which a node without a CPU limit sizes its background work. 0 means none.
+pub const CPU_REQUEST: &str = "STATOR_CPU_REQUEST_MILLIS";
+
 /// The place of [`Standing::peers_argument`] among the arguments.
 const PEERS_ARGUMENT_AT: usize = 3;
 
@@ -342,6 +345,10 @@ impl<'a> Builder<'a> {
         extend(&mut container, json!({"resources": resources}));
         if let Some(env) = container.get_mut("env").and_then(Value::as_array_mut) {
             env.extend(self.settings());
+            if !self.standing.omits_cpu_request {
+                let source = json!({"resource": "requests.cpu", "divisor": "1m"});
+                env.push(json!({"name": CPU_REQUEST, "valueFrom": {"resourceFieldRef": source}}));
+            }
         }
         container
     }

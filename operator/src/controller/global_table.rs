@@ -186,7 +186,7 @@ impl<'a> Pass<'a> {
                 let spec = StorageClusterSpec {
                     encryption: default.or_else(|| self.observed.encryption()).cloned(),
                     region: replica.region.clone(),
-                    ..context.defaults.storage_cluster.clone()
+                    ..super::placement::default_spec(context).await?
                 };
                 let mut cluster = StorageCluster::new(&replica.cluster, spec);
                 cluster.metadata.namespace = Some(namespace.clone());

@@ -5,10 +5,11 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use super::{Context, ReconcileError};
 use crate::{
     children::storage::SPREAD,
-    crd::StorageCluster,
+    crd::{StorageCluster, StorageClusterSpec},
     names::StorageNames,
     observe,
     plan::{
+        memory,
         placement::Placement,
         spread::{AUTO, Spread},
     },
@@ -52,6 +53,17 @@ pub(super) async fn decide(
         (stored.and_then(|placement| placement.retain(spec)), spread)
     };
     Ok((placement.filter(|_| spread != Some(Spread::OneKubeNode)), spread))
+}
+
+/// Returns the spec for a cluster that the operator creates now: the chart's, with the memory request that fits Kubernetes.
+pub(super) async fn default_spec(context: &Context) -> Result<StorageClusterSpec, ReconcileError> {
+    let spec = &context.defaults.storage_cluster;
+    let mut spread = None;
+    if spec.pod_anti_affinity_type == AUTO {
+        let found = unless_forbidden(observe::kube_node_labels(&context.kubernetes).await)?;
+        spread = Some(Spread::choose(found.as_ref().map(Vec::len)));
+    }
+    Ok(memory::with_request(spec, spread))
 }
 
 /// Returns whether `auto` has found, or will find, that Kubernetes has one node. It records nothing.

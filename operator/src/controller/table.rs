@@ -10,7 +10,7 @@ use super::{
     access::grants::await_grants,
     adoption,
     database::Database,
-    live, readable, replication,
+    live, placement, readable, replication,
     report::{Reported as _, note, report, report_failure},
     table_restore,
 };
@@ -279,7 +279,7 @@ async fn do_step(
             Outcome::Done(None)
         }
         TableStep::MakeDefaultStorageCluster => {
-            let spec = context.defaults.storage_cluster.clone();
+            let spec = placement::default_spec(context).await?;
             let mut cluster = StorageCluster::new(DEFAULT_STORAGE_CLUSTER, spec);
             cluster.metadata.namespace.clone_from(&table.metadata.namespace);
             kubernetes.create_if_missing(&cluster).await?;

@@ -7,7 +7,7 @@ use k8s_openapi::api::{
 
 use crate::{
     apply::Kubernetes,
-    children::storage::{LiveSet, PEERS, PLACEMENT, REPLICATION_LISTEN},
+    children::storage::{CPU_REQUEST, LiveSet, PEERS, PLACEMENT, REPLICATION_LISTEN},
     names::{DISPOSABLE_VOLUMES_ANNOTATION, RACK_LABEL, STORAGE_CLUSTER_LABEL, StorageNames},
     plan::placement::Placement,
     size::Size,
@@ -68,6 +68,10 @@ fn live_set(set: StatefulSet) -> Option<LiveSet> {
     args.retain(|argument| argument.starts_with("--peers="));
     let claim = spec.volume_claim_templates.unwrap_or_default().into_iter().next();
     let requests = claim.and_then(|claim| claim.spec?.resources?.requests);
+    let has_variable = |name: &str| {
+        let env = container.and_then(|container| container.env.as_ref());
+        env.is_some_and(|env| env.iter().any(|variable| variable.name == name))
+    };
     Some(LiveSet {
         rack,
         replicas: spec.replicas.unwrap_or(1),
@@ -77,9 +81,8 @@ fn live_set(set: StatefulSet) -> Option<LiveSet> {
             .map(|size| size.0),
         image: container.and_then(|container| container.image.clone()),
         has_disposable_volumes: annotations.contains_key(DISPOSABLE_VOLUMES_ANNOTATION),
-        has_replication_port: container
-            .and_then(|container| container.env.as_ref())
-            .is_some_and(|env| env.iter().any(|variable| variable.name == REPLICATION_LISTEN)),
+        has_replication_port: has_variable(REPLICATION_LISTEN),
+        has_cpu_request: has_variable(CPU_REQUEST),
         peers_argument: args.pop(),
         is_new: set.status.is_none_or(|status| status.observed_generation.is_none()),
         is_terminating: set.metadata.deletion_timestamp.is_some(),
@@ -125,6 +128,7 @@ mod tests {
             image: Some(Defaults::default().storage_node_image),
             has_disposable_volumes: true,
             has_replication_port: true,
+            has_cpu_request: true,
             peers_argument: None,
             is_new: true,
             is_terminating: false,

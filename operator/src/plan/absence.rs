@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use jiff::Timestamp;
 use serde_json::json;
 
+use super::{memory, spread::Spread};
 use crate::{crd::StorageClusterSpec, crd::storage_cluster::Rack};
 
 /// How long the operator waits for the user's own cluster. `kubectl apply` of a folder may create the Table first, and a cluster
@@ -118,7 +119,8 @@ impl Remains {
         if let Some(spec) = &self.spec {
             return spec.clone();
         }
-        let mut spec = defaults.clone();
+        // The smaller request, because the volumes may be on one machine.
+        let mut spec = memory::with_request(defaults, Some(Spread::OneKubeNode));
         if let Some((region, account_id)) = &self.home {
             spec.region.clone_from(region);
             spec.account_id.clone_from(account_id);

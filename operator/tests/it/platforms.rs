@@ -179,3 +179,25 @@ async fn a_cluster_without_pods_counts_as_unavailable_unless_it_hibernates() {
     world.pass().await;
     assert_eq!(metric(), None);
 }
+
+#[tokio::test]
+async fn the_default_cluster_requests_what_a_warm_node_uses_unless_it_shares_one_machine() {
+    for (has_several, expected) in [(true, "800Mi"), (false, "512Mi")] {
+        let mut world = World::new();
+        let values: Value =
+            serde_yaml_ng::from_str(include_str!("../../../charts/stator/values.yaml")).unwrap();
+        world.context.defaults.storage_cluster =
+            serde_json::from_value(values["storageCluster"].clone()).unwrap();
+        if has_several {
+            add_zones(&world);
+        } else {
+            world.api.put("/api/v1/nodes/one", json!({"metadata": {"name": "one"}}));
+        }
+        world.bring_up().await;
+        let container = &template(&world, "default-storage-a")["spec"]["containers"][0];
+        assert_eq!(container["resources"]["requests"]["memory"], expected);
+        let source = json!({"resourceFieldRef": {"resource": "requests.cpu", "divisor": "1m"}});
+        let variable = json!({"name": "STATOR_CPU_REQUEST_MILLIS", "valueFrom": source});
+        assert!(container["env"].as_array().unwrap().contains(&variable), "{container}");
+    }
+}

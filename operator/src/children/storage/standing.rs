@@ -20,6 +20,8 @@ pub struct Standing {
     pub omits_disposable_volumes: bool,
     /// The same for the replication port, which `spec.replication` also adds.
     pub omits_replication_port: bool,
+    /// The same for the variable with the CPU request, which templates up to release 0.4 lack.
+    pub omits_cpu_request: bool,
     /// `None`: the pods of a rack only prefer to share a zone.
     pub placement: Option<Placement>,
     /// What `podAntiAffinityType: auto` means here. `None` with any other value.
@@ -43,6 +45,8 @@ pub struct LiveSet {
     pub has_disposable_volumes: bool,
     /// Whether the template has the port for replication between Regions.
     pub has_replication_port: bool,
+    /// Whether the template has the variable with the CPU request.
+    pub has_cpu_request: bool,
     /// The argument `--peers` in the template.
     pub peers_argument: Option<String>,
     /// The StatefulSet controller has not observed this set yet, and may be about to adopt pods.
@@ -83,8 +87,11 @@ impl Standing {
             .any(|set| !set.has_disposable_volumes && set.image.as_deref() == Some(image));
         let omits_replication_port =
             sets.iter().any(|set| !set.has_replication_port && set.image.as_deref() == Some(image));
+        let omits_cpu_request =
+            sets.iter().any(|set| !set.has_cpu_request && set.image.as_deref() == Some(image));
         Self {
             size,
+            omits_cpu_request,
             sets,
             peers_argument,
             omits_replication_port,
