@@ -138,6 +138,8 @@ storageCluster:
   # Encrypts volumes and backups. You create the Secret in the namespace of each cluster.
   # encryption:
   #   secretName: master
+  # `strict`: a setting is reset when its field leaves the Table, and a Table whose table has vanished waits for a decision.
+  # reconciliation: strict
   # `classic`: error messages in the wording that DynamoDB had until 2026.
   wording: current
   # Two racks never run on Kubernetes nodes with the same value of this label. Nodes without the label may run any rack.

@@ -220,6 +220,8 @@ async fn apply_table(
             defaults: StorageClusterSpec::default(),
             service: state,
             restore: None,
+            loss: None,
+            is_strict: false,
             global: None,
         });
         for event in &plan.events {

@@ -20,6 +20,8 @@ pub const ADMISSIONS: &str = "admissions";
 pub const DEGRADED_OBJECTS: &str = "degraded_objects";
 /// The condition `Available` of each storage cluster that is expected to serve.
 pub const STORAGE_CLUSTER_AVAILABLE: &str = "storage_cluster_available";
+/// 1 for each Table with the condition `DataLost`.
+pub const TABLE_DATA_LOST: &str = "table_data_lost";
 /// When the last good backup of a schedule was made.
 pub const LAST_GOOD_BACKUP: &str = "last_good_backup_timestamp";
 /// 1 while this operator leads, else 0.
@@ -59,6 +61,15 @@ pub struct ClusterLabels {
     pub stator_cluster: String,
 }
 
+/// The labels that identify a `Table`.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct TableLabels {
+    /// The namespace of the object.
+    pub namespace: String,
+    /// The name of the object.
+    pub table: String,
+}
+
 /// The labels that identify a backup schedule.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ScheduleLabels {
@@ -90,6 +101,8 @@ pub struct Metrics {
     pub degraded: Family<KindLabels, Gauge>,
     /// 1 while a storage cluster that is expected to serve is available, else 0.
     pub available: Family<ClusterLabels, Gauge>,
+    /// 1 for each Table with the condition `DataLost`.
+    pub lost_tables: Family<TableLabels, Gauge>,
     /// In seconds since 1970.
     pub last_good_backups: Family<ScheduleLabels, Gauge>,
     /// 1 while this operator leads, else 0.
@@ -108,6 +121,7 @@ impl Default for Metrics {
             admissions: Family::default(),
             degraded: Family::default(),
             available: Family::default(),
+            lost_tables: Family::default(),
             last_good_backups: Family::default(),
             leading: Gauge::default(),
         }
@@ -149,6 +163,11 @@ impl Metrics {
             STORAGE_CLUSTER_AVAILABLE,
             "1 while a storage cluster serves; absent while it is new, paused or hibernating",
             self.available.clone(),
+        );
+        registry.register(
+            TABLE_DATA_LOST,
+            "1 while a Table's table has vanished, and nobody has restored it or accepted the loss",
+            self.lost_tables.clone(),
         );
         registry.register(LEADING, "1 while this operator holds the lease", self.leading.clone());
     }

@@ -101,6 +101,11 @@ pub trait BackupService: Send + Sync {
         name: &'a str,
         since: Timestamp,
     ) -> BoxFuture<'a, Result<Vec<ServiceBackup>, ServiceError>>;
+    /// The newest backup of any type among those of tables with this name.
+    fn newest_backup<'a>(
+        &'a self,
+        table: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ServiceBackup>, ServiceError>>;
     /// It is no error when there is no such backup.
     fn delete_backup<'a>(&'a self, arn: &'a str) -> BoxFuture<'a, Result<(), ServiceError>>;
     /// RestoreTableFromBackup into a new table.

@@ -45,6 +45,7 @@ UNSEEN = {
     },
     "operator/src": {
         "degraded_objects",
+        "table_data_lost",
         "last_good_backup_timestamp_seconds",
         "leading",
         "reconcile_duration_seconds_bucket",

@@ -488,6 +488,15 @@ groups:
           summary: "The operator reports storage cluster {{ $labels.stator_cluster }} as unavailable"
           description: >-
             Read the cause with `kubectl describe storagecluster {{ $labels.stator_cluster }} --namespace={{ $labels.namespace }}`.
+      - alert: StatorTableLost
+        expr: max by (namespace, table) (table_data_lost{job="stator-operator"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The table of Table {{ $labels.table }} has vanished"
+          description: >-
+            Read the condition DataLost with `kubectl describe tables.stator.dev {{ $labels.table }} --namespace={{ $labels.namespace }}`.
+            It names the newest backup, and says how to accept the loss.
       - alert: StatorObjectsDegraded
         expr: max by (namespace, kind) (degraded_objects{job="stator-operator"}) > 0
         for: 15m

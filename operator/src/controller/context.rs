@@ -16,9 +16,9 @@ use super::{access::grants::Reports, report::Reported as _};
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
-    crd::{ScheduledBackup, StorageCluster, condition::Condition},
+    crd::{ScheduledBackup, StorageCluster, Table, condition::Condition},
     defaults::Defaults,
-    metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels},
+    metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels, TableLabels},
     names::StorageNames,
     plan::{Health, grace, table::MUCH_LATER},
     service::Clients,
@@ -138,6 +138,17 @@ impl Context {
         self.count_degraded(kind, &name(&object.namespace), &name(&object.name), is_degraded);
     }
 
+    /// Shows in the metrics whether a Table has the condition `DataLost`.
+    pub(super) fn note_loss(&self, table: &ObjectMeta, is_lost: bool) {
+        let name = |part: &Option<String>| part.clone().unwrap_or_default();
+        let labels = TableLabels { namespace: name(&table.namespace), table: name(&table.name) };
+        if is_lost {
+            self.metrics.lost_tables.get_or_create(&labels).set(1);
+        } else {
+            self.metrics.lost_tables.remove(&labels);
+        }
+    }
+
     /// `None` removes the cluster from the metric.
     pub(super) fn note_availability(&self, names: StorageNames, is_available: Option<bool>) {
         let labels = ClusterLabels { namespace: names.namespace, stator_cluster: names.cluster };
@@ -156,6 +167,10 @@ impl Context {
         self.count_degraded(kind, namespace, name, false);
         if kind == StorageCluster::KIND {
             self.note_availability(StorageNames::new(name, namespace), None);
+        }
+        if kind == Table::KIND {
+            let (namespace, table) = (namespace.to_owned(), name.to_owned());
+            self.metrics.lost_tables.remove(&TableLabels { namespace, table });
         }
         if kind == ScheduledBackup::KIND {
             let (namespace, schedule) = (namespace.to_owned(), name.to_owned());

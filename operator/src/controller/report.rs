@@ -114,12 +114,22 @@ pub(super) async fn report<K: Reported>(
         backups.as_ref().filter(|_| is_new).and_then(|backups| backups.message.as_deref());
     let of_backups =
         of_backups.map(|message| EventDraft::warning(condition::BACKUPS_DEGRADED, message));
-    let event = health.transition(before).or(of_backups);
+    let mut events = Vec::from_iter(health.transition(before).or(of_backups));
+    let loss = condition::find(status.conditions(), condition::DATA_LOST).cloned();
+    if K::KIND == Table::KIND {
+        context.note_loss(object.meta(), loss.is_some());
+    }
+    let known_loss =
+        condition::find(before, condition::DATA_LOST).and_then(|it| it.message.as_ref());
+    let new_loss =
+        loss.as_ref().and_then(|it| it.message.as_ref()).filter(|it| Some(*it) != known_loss);
+    events.extend(new_loss.map(|message| EventDraft::warning(condition::DATA_LOST, message)));
+    conditions.extend(loss);
     conditions.extend(backups);
     for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED, condition::SPREAD_RELAXED] {
         conditions.extend(condition::find(status.conditions(), kind).cloned());
     }
-    write(object, status, conditions, event, context).await
+    write(object, status, conditions, events, context).await
 }
 
 /// Reports why a reconcile failed. `status` is the last one: whatever runs goes on running.
@@ -145,7 +155,7 @@ pub(super) async fn report_pause<K: Reported>(
 ) -> Result<(), ReconcileError> {
     let before = known_conditions(object);
     let status = object.status().cloned().unwrap_or_default();
-    write(object, status, paused(before), pause_event(before), context).await
+    write(object, status, paused(before), Vec::from_iter(pause_event(before)), context).await
 }
 
 /// Writes a status before a step whose answer may get lost, so that the next operator knows of the step. The conditions stay. Returns
@@ -166,19 +176,19 @@ fn known_conditions<K: Reported>(object: &K) -> &[Condition] {
     object.status().map(CommonStatus::conditions).unwrap_or_default()
 }
 
-/// Merges the conditions into the status, writes it if it differs from the live one, and publishes the Event.
+/// Merges the conditions into the status, writes it if it differs from the live one, and publishes the Events.
 async fn write<K: Reported>(
     object: &K,
     mut status: K::Status,
     conditions: Vec<Condition>,
-    event: Option<EventDraft>,
+    events: Vec<EventDraft>,
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let generation = *status.generation_mut();
     let before = known_conditions(object);
     *status.conditions_mut() = condition::merge(before, conditions, generation, context.now());
     context.kubernetes.report(object, object.status(), &status).await?;
-    if let Some(event) = event {
+    for event in events {
         context.kubernetes.publish(&object.object_ref(&()), &event).await;
     }
     Ok(())

@@ -23,7 +23,9 @@ use crate::{
         refusal,
         table::{
             ClusterState, FINALIZER, LATER, ServiceState, TableObservation, TablePlan, TableStep,
-            cache, is_unfinished, plan, status,
+            cache, is_unfinished,
+            loss::{self, LossView},
+            plan, removed, status,
         },
         table_changes::ServiceTable,
     },
@@ -91,6 +93,10 @@ async fn converge(
             Some(rest) => return Ok(context.again(Some(rest))),
             None => Some(note(before, status(before, &plan), context).await?),
         },
+        // Once the new table exists, nothing else shows that one was lost.
+        TableStep::Create(_) if plan.lost_table.is_some() => {
+            Some(note(before, status(before, &plan), context).await?)
+        }
         _ => None,
     };
     let table = noted.as_ref().unwrap_or(before);
@@ -178,6 +184,8 @@ async fn observe(
         defaults: context.defaults.storage_cluster.clone(),
         service: ServiceState::Unknown,
         restore: None,
+        loss: None,
+        is_strict: cluster.as_ref().is_ok_and(|cluster| cluster.spec.is_strict()),
         global: None,
     };
     let is_available = observed.cluster == ClusterState::Available;
@@ -189,13 +197,24 @@ async fn observe(
             ClusterState::NotAvailable(format!("Secret {} is missing", names.operator_secret()));
         return Ok((observed, None));
     };
-    observed.service = match database.tables.describe(&observed.table.spec).await {
+    // With the settings of removed fields, which the status lists.
+    let spec = removed::with_defaults(&observed.table);
+    observed.service = match database.tables.describe(&spec).await {
         Ok(Some(table)) => ServiceState::Present(Box::new(table)),
         Ok(None) => ServiceState::Missing,
         Err(error) => ServiceState::Unreachable(error.to_string()),
     };
     if observed.service == ServiceState::Missing {
         check_identity(&mut observed, &cluster, &database, context).await?;
+    }
+    if observed.service == ServiceState::Missing
+        && observed.cluster == ClusterState::Available
+        && loss::expects_table(&observed.table)
+    {
+        match database.backups.newest_backup(&spec.table_name).await {
+            Ok(backup) => observed.loss = Some(LossView { backup, now: context.now() }),
+            Err(error) => observed.service = ServiceState::Unreachable(error.to_string()),
+        }
     }
     // After DescribeTable, so that the origin of each described setting is known.
     if matches!(&observed.service, ServiceState::Present(table) if table.has_replicas) {

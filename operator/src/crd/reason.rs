@@ -109,6 +109,7 @@ reasons! {
     TableDegraded,
     TableDiffers,
     TableExists,
+    TableLost,
     TableNameConflict,
     TableNotActive,
     TableNotFound,

@@ -163,6 +163,11 @@ pub struct StorageClusterSpec {
     /// Begin with the tables of a lost cluster. The operator creates no table of a `Table` object before they are back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestore>,
+    /// How far the manifests of Tables are the truth. `strict`: the operator resets a setting whose field is removed, and a Table whose
+    /// table has vanished waits for a decision. Absent, or `lenient`: the setting stays, and the operator creates a new table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["lenient", "strict"]))]
+    pub reconciliation: Option<String>,
     /// How other Regions reach the replication port, which requires mutual TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationService>,
@@ -176,6 +181,13 @@ pub struct StorageClusterSpec {
     /// Encrypts volumes and backups, and opens those of `restore`. It cannot be undone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+}
+
+impl StorageClusterSpec {
+    /// Whether `reconciliation` is `strict`.
+    pub fn is_strict(&self) -> bool {
+        self.reconciliation.as_deref() == Some("strict")
+    }
 }
 
 /// The Service `NAME-replication`.
@@ -390,6 +402,7 @@ impl Default for StorageClusterSpec {
             audit: None,
             encryption: None,
             restore: None,
+            reconciliation: None,
         }
     }
 }

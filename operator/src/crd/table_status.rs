@@ -71,10 +71,15 @@ pub struct TableStatus {
 pub struct TableStatorStatus {
     /// The `StorageCluster` that holds the table.
     pub storage_cluster: String,
-    /// The optional fields that the manifest has. The operator no longer manages a setting whose field is removed, and keeps its
-    /// value.
+    /// The optional fields that the manifest has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub managed_fields: Vec<String>,
+    /// The fields that were removed from the manifest, and whose settings still differ from their defaults.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remaining_fields: Vec<String>,
+    /// The table that has vanished, while the condition `DataLost` is true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_table: Option<VanishedTable>,
     /// Whether the table has grants, or had some whose revocation does not hold yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_grants: bool,
@@ -113,6 +118,27 @@ pub struct RecoveryWindow {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
     pub latest_restorable_date_time: Option<String>,
+}
+
+/// A table that this object managed, and that the database no longer has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct VanishedTable {
+    /// Its id. Set the annotation `stator.dev/accept-loss` to it to end the condition.
+    #[serde(rename = "tableID")]
+    pub table_id: String,
+    /// When the operator noticed the loss.
+    #[schemars(extend("format" = "date-time"))]
+    pub noticed_at: String,
+    /// Whether the operator has put a new table in its place.
+    pub replaced: bool,
+    /// The newest backup of a table with this name.
+    #[serde(rename = "backupARN", skip_serializing_if = "Option::is_none")]
+    pub backup_arn: Option<String>,
+    /// When that backup was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub backup_creation_date_time: Option<String>,
 }
 
 /// A restore of this table.

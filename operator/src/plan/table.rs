@@ -4,6 +4,8 @@
 //! point, and `operator apply` can use the same planner without Kubernetes.
 
 pub mod cache;
+pub mod loss;
+pub mod removed;
 mod restore;
 mod status;
 
@@ -27,7 +29,7 @@ use super::{
 };
 use crate::crd::{
     Reason, StorageClusterSpec,
-    table::{DEFAULT_STORAGE_CLUSTER, Table, TableRestoreStatus, TableSpec},
+    table::{DEFAULT_STORAGE_CLUSTER, Table, TableRestoreStatus, TableSpec, VanishedTable},
 };
 
 pub(super) use self::status::resource_metadata;
@@ -69,6 +71,10 @@ pub struct TableObservation {
     pub service: ServiceState,
     /// Set when the manifest has `spec.stator.restore`.
     pub restore: Option<RestoreView>,
+    /// Set when the table has vanished.
+    pub loss: Option<loss::LossView>,
+    /// Whether its storage cluster has `reconciliation: strict`.
+    pub is_strict: bool,
     /// Set when the table has replicas.
     pub global: Option<GlobalTableStatus>,
 }
@@ -160,6 +166,8 @@ pub struct TablePlan {
     pub service: Option<Box<ServiceTable>>,
     /// The restore that was asked for, if this plan changes what is known of it.
     pub restore: Option<TableRestoreStatus>,
+    /// The loss that the status shows.
+    pub lost_table: Option<VanishedTable>,
     /// Set when the manifest of a table with replicas counts as applied.
     pub shared_settings: Option<shared_settings::Hashes>,
     /// Events besides the one about a change of the health.
@@ -175,6 +183,7 @@ impl TablePlan {
             health,
             service: None,
             restore: None,
+            lost_table: None,
             shared_settings: None,
             events: Vec::new(),
             again: None,
@@ -204,6 +213,7 @@ pub fn plan(observed: &TableObservation) -> TablePlan {
     }
     let mut plan =
         refuse(observed).unwrap_or_else(|| prepare(observed).unwrap_or_else(|| converge(observed)));
+    plan.lost_table = loss::record(observed);
     let has_finalizer = has_finalizer(&observed.table);
     let needs_finalizer = deletes_data(observed) && !matches!(plan.health, Health::Terminal { .. });
     if needs_finalizer && !has_finalizer {
@@ -344,6 +354,15 @@ fn waiting(message: String) -> Health {
     Health::Progressing { available: false, reason: Reason::WaitingForStorageCluster, message }
 }
 
+/// The spec that the table is to match.
+fn effective_spec(observed: &TableObservation) -> TableSpec {
+    if observed.is_strict {
+        removed::with_defaults(&observed.table)
+    } else {
+        observed.table.spec.clone()
+    }
+}
+
 /// Creates or changes the table until it matches its manifest.
 fn converge(observed: &TableObservation) -> TablePlan {
     let spec = &observed.table.spec;
@@ -374,6 +393,9 @@ fn converge(observed: &TableObservation) -> TablePlan {
             TablePlan::new(TableStep::Report, health)
         }
         ServiceState::Missing => {
+            if let Some(plan) = loss::hold(observed) {
+                return plan;
+            }
             if let Some(view) = &observed.restore {
                 return restore::begin(observed, view);
             }
@@ -391,7 +413,8 @@ fn converge(observed: &TableObservation) -> TablePlan {
             TablePlan::new(TableStep::Report, health).service(table).again(LATER)
         }
         ServiceState::Present(table)
-            if table.status == "UPDATING" && next_policy(spec, table).is_some() =>
+            if table.status == "UPDATING"
+                && next_policy(&effective_spec(observed), table).is_some() =>
         {
             change(observed, table, read_only)
         }
@@ -415,7 +438,7 @@ fn converge(observed: &TableObservation) -> TablePlan {
 }
 
 fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) -> TablePlan {
-    let spec = &observed.table.spec;
+    let spec = &effective_spec(observed);
     let name = &spec.table_name;
     let status = observed.table.status.as_ref().and_then(|status| status.stator.as_ref());
     let applied = status.and_then(|status| status.shared_settings.as_ref());
@@ -476,7 +499,7 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
     let mut plan = plan.service(table);
     plan.shared_settings = records_settings.then_some(current);
     plan.events.extend(adoption(&observed.table, table));
-    plan.events.extend(unmanaged(&observed.table));
+    plan.events.extend(unmanaged(observed));
     restore::conclude(observed, &mut plan);
     plan
 }
@@ -513,14 +536,16 @@ fn adoption(object: &Table, table: &ServiceTable) -> Option<EventDraft> {
     }
 }
 
-/// The Event for a field that was removed from the manifest. The setting stays as it is.
-fn unmanaged(object: &Table) -> Option<EventDraft> {
+/// The Event for a field that was removed from the manifest, and whose setting stays as it is.
+fn unmanaged(observed: &TableObservation) -> Option<EventDraft> {
+    let object = &observed.table;
     let now = managed_fields(&object.spec);
     let before = object.status.as_ref()?.stator.as_ref()?;
     let gone: Vec<&str> = before
         .managed_fields
         .iter()
         .filter(|field| !now.contains(field))
+        .filter(|field| !(observed.is_strict && removed::is_resettable(field)))
         .map(String::as_str)
         .collect();
     (!gone.is_empty()).then(|| {

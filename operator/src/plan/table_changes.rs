@@ -340,6 +340,9 @@ fn bounds(throughput: Option<&OnDemandThroughput>) -> (Option<i64>, Option<i64>)
     })
 }
 
+/// The name of the stream's policy among the [`managed_fields`].
+pub const STREAM_POLICY_FIELD: &str = "streamSpecification.resourcePolicy";
+
 /// The optional fields that the manifest has.
 pub fn managed_fields(spec: &TableSpec) -> Vec<String> {
     [
@@ -353,6 +356,7 @@ pub fn managed_fields(spec: &TableSpec) -> Vec<String> {
         ("resourcePolicy", spec.resource_policy.is_some()),
         ("sseSpecification", spec.sse_specification.is_some()),
         ("streamSpecification", spec.stream_specification.is_some()),
+        (STREAM_POLICY_FIELD, spec.stream_policy().is_some()),
         ("tableClass", spec.table_class.is_some()),
         ("tableReplicas", spec.table_replicas.is_some()),
         ("tags", spec.tags.is_some()),

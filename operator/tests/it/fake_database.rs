@@ -420,6 +420,18 @@ impl BackupService for FakeDatabase {
         })
     }
 
+    fn newest_backup<'a>(
+        &'a self,
+        table: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ServiceBackup>, ServiceError>> {
+        Box::pin(async move {
+            self.read(|state| {
+                let found = state.backups.iter().rfind(|(of, _)| of == table);
+                found.map(|(_, backup)| described(backup))
+            })
+        })
+    }
+
     fn delete_backup<'a>(&'a self, arn: &'a str) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
             self.carry_out(|state| state.backups.retain(|(_, backup)| backup.arn != arn))

@@ -25,6 +25,7 @@ mod grants;
 mod hibernation;
 mod issuers;
 mod leaders;
+mod losses;
 mod platforms;
 mod refusals;
 mod replacements;

@@ -37,7 +37,18 @@ pub fn is_unfinished(table: &Table) -> bool {
     record(table).is_some_and(|record| record.completed_at.is_none())
 }
 
-fn knows_a_table(table: &Table) -> bool {
+/// Whether the manifest still asks for a restore that is unfinished.
+pub(super) fn is_under_way(table: &Table) -> bool {
+    is_unfinished(table) && wanted(table).is_some()
+}
+
+/// Whether the manifest asks for a restore that the operator has neither begun nor ignored.
+pub(super) fn is_new(table: &Table) -> bool {
+    let before = table.stator_status().and_then(|status| status.ignored_restore.as_ref());
+    ignored(table, None).is_some_and(|wanted| before != Some(&wanted))
+}
+
+pub(super) fn knows_a_table(table: &Table) -> bool {
     table.status.as_ref().is_some_and(|status| status.table_id.is_some())
 }
 

@@ -1,6 +1,6 @@
 //! The status of a `Table`.
 
-use super::{TablePlan, TableStep, restore::ignored};
+use super::{TablePlan, TableStep, is_serving, loss, removed, restore::ignored};
 use crate::{
     crd::{
         Reason,
@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// The status that follows from a plan, without conditions.
+/// The status that follows from a plan. Of the conditions it has only `DataLost`.
 ///
 /// The numbers of items and bytes stay as they were last written: a change of them alone causes no write, and every table
 /// that is used would cause one at each look.
@@ -26,6 +26,8 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
     let mut stator = TableStatorStatus {
         storage_cluster: object.spec.storage_cluster().to_owned(),
         managed_fields: managed_fields(&object.spec),
+        remaining_fields: removed::fields(object),
+        lost_table: plan.lost_table.clone(),
         restore: plan.restore.clone().or(before_stator.restore),
         shared_settings: plan.shared_settings.clone().or(before_stator.shared_settings),
         ..before_stator
@@ -33,6 +35,10 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
     if let Some(table) = &plan.service {
         stator.ignored_restore = ignored(object, plan.restore.as_ref());
         stator.recovery = window(stator.recovery.as_ref(), table.recovery.as_ref());
+        // The description of any other table lacks the settings.
+        if is_serving(table) {
+            stator.remaining_fields.retain(|field| removed::remains(field, table));
+        }
     }
     let sets_key = matches!(
         plan.step,
@@ -45,10 +51,13 @@ pub fn status(object: &Table, plan: &TablePlan) -> TableStatus {
     }
     let mut status = TableStatus {
         observed_generation: object.metadata.generation,
-        conditions: Vec::new(),
+        conditions: plan.lost_table.iter().map(|lost| loss::condition(object, lost)).collect(),
         stator: Some(stator),
         ..before
     };
+    if plan.health.reason() == Reason::TableLost {
+        status.table_status = None;
+    }
     if let Some(table) = &plan.service {
         status.restore_summary = restore_summary(status.restore_summary, table);
         status.table_id = Some(table.table_id.clone()).filter(|id| !id.is_empty());

@@ -54,7 +54,7 @@ pub(super) fn mismatch(spec: &TableSpec, table: &ServiceTable) -> Option<String>
         if let Some(difference) = difference(&wanted.key_schema, wanted.projection.as_ref(), real) {
             return Some(format!(
                 "spec.globalSecondaryIndexes: {name} exists with {difference}; an index cannot be changed: remove it from \
-                 the manifest, wait until it is deleted, and add it again"
+                 the list, which must stay even if it is empty, wait until it is deleted, and add it again"
             ));
         }
     }

@@ -16,7 +16,7 @@ use crate::{
     service::{BackupService, ServiceError},
 };
 
-/// Pages of ListBackups that are read, of up to 100 backups each. The operator asks for the backups of two minutes.
+/// Pages of ListBackups that are read, of up to 100 backups each. The operator asks for the backups of one table.
 const PAGES_MAX: usize = 20;
 
 #[derive(Deserialize)]
@@ -71,6 +71,31 @@ impl From<Details> for ServiceBackup {
     }
 }
 
+impl DynamoDbClient {
+    /// The backups of a table that have this `BackupType`, the oldest first.
+    async fn list_backups(
+        &self,
+        table: &str,
+        backup_type: &str,
+        since: Option<Timestamp>,
+    ) -> Result<Vec<Details>, ServiceError> {
+        let mut found = Vec::new();
+        let mut last = None;
+        for _ in 0..PAGES_MAX {
+            let request = list_request(table, backup_type, since, last.take());
+            let page: Page = self.call("ListBackups", request).await?;
+            found.extend(page.backup_summaries);
+            last = page.last_evaluated_backup_arn;
+            if last.is_none() {
+                break;
+            }
+        }
+        let age = |backup: &Details| backup.backup_creation_date_time.unwrap_or_default();
+        found.sort_by(|left, right| age(left).total_cmp(&age(right)));
+        Ok(found)
+    }
+}
+
 impl BackupService for DynamoDbClient {
     fn create_backup<'a>(
         &'a self,
@@ -108,21 +133,18 @@ impl BackupService for DynamoDbClient {
         since: Timestamp,
     ) -> BoxFuture<'a, Result<Vec<ServiceBackup>, ServiceError>> {
         Box::pin(async move {
-            let mut found = Vec::new();
-            let mut last = None;
-            for _ in 0..PAGES_MAX {
-                let request = list_request(table, since, last.take());
-                let page: Page = self.call("ListBackups", request).await?;
-                let named = page.backup_summaries.into_iter();
-                found.extend(named.filter(|backup| backup.backup_name == name));
-                last = page.last_evaluated_backup_arn;
-                if last.is_none() {
-                    break;
-                }
-            }
-            let age = |backup: &Details| backup.backup_creation_date_time.unwrap_or_default();
-            found.sort_by(|left, right| age(left).total_cmp(&age(right)));
-            Ok(found.into_iter().map(Details::into).collect())
+            let found = self.list_backups(table, "USER", Some(since)).await?.into_iter();
+            Ok(found.filter(|backup| backup.backup_name == name).map(Details::into).collect())
+        })
+    }
+
+    fn newest_backup<'a>(
+        &'a self,
+        table: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ServiceBackup>, ServiceError>> {
+        Box::pin(async move {
+            let mut found = self.list_backups(table, "ALL", None).await?.into_iter();
+            Ok(found.rfind(|backup| backup.backup_status != "DELETED").map(Details::into))
         })
     }
 
@@ -182,11 +204,16 @@ fn with_key(mut request: Value, key_name: Option<&str>) -> Value {
     request
 }
 
-fn list_request(table: &str, since: Timestamp, after: Option<String>) -> Value {
+fn list_request(
+    table: &str,
+    backup_type: &str,
+    since: Option<Timestamp>,
+    after: Option<String>,
+) -> Value {
     object([
         ("TableName", Some(json!(table))),
-        ("BackupType", Some(json!("USER"))),
-        ("TimeRangeLowerBound", Some(json!(since.as_second()))),
+        ("BackupType", Some(json!(backup_type))),
+        ("TimeRangeLowerBound", since.map(|since| json!(since.as_second()))),
         ("ExclusiveStartBackupArn", after.map(|arn| json!(arn))),
     ])
 }

@@ -1,0 +1,102 @@
+//! A table that has vanished: the status has its id, and the database has no table of its name.
+//!
+//! The operator never replaces it in silence. The condition `DataLost` names the newest backup, and lasts until somebody restores the
+//! table or accepts the loss. Under `reconciliation: strict` the operator creates nothing meanwhile.
+
+use jiff::Timestamp;
+
+use super::{
+    Health, LATER, ServiceState, TableObservation, TablePlan, TableStep, annotation, is_read_only,
+    restore,
+};
+use crate::{
+    crd::{
+        Reason,
+        condition::{Condition, DATA_LOST},
+        table::{DEFAULT_STORAGE_CLUSTER, Table, VanishedTable},
+    },
+    plan::backup::ServiceBackup,
+};
+
+/// Accepts the loss of the table with this id. Another loss needs another value, so the annotation may stay in Git.
+pub const ACCEPT_ANNOTATION: &str = "stator.dev/accept-loss";
+
+/// What the operator reads once a table has vanished.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LossView {
+    /// The newest backup of a table with its name.
+    pub backup: Option<ServiceBackup>,
+    /// The time of the observation.
+    pub now: Timestamp,
+}
+
+/// Whether it is a loss if the database has no table for this object. It is none while a restore is under way, or newly asked for.
+pub fn expects_table(table: &Table) -> bool {
+    restore::knows_a_table(table)
+        && table.metadata.deletion_timestamp.is_none()
+        && !restore::is_under_way(table)
+        && !restore::is_new(table)
+}
+
+/// The loss that the status is to show.
+pub(super) fn record(observed: &TableObservation) -> Option<VanishedTable> {
+    let table = &observed.table;
+    let before = table.stator_status().and_then(|status| status.lost_table.clone());
+    let record = match (&observed.loss, &observed.service) {
+        (Some(LossView { backup, now }), _) => {
+            let table_id = table.status.as_ref()?.table_id.clone()?;
+            let same = before.filter(|before| before.table_id == table_id);
+            Some(VanishedTable {
+                table_id,
+                noticed_at: same.map_or_else(|| format!("{now:.0}"), |same| same.noticed_at),
+                replaced: !observed.is_strict && !is_read_only(table),
+                backup_arn: backup.as_ref().map(|backup| backup.arn.clone()),
+                backup_creation_date_time: backup.clone().and_then(|it| it.creation_date_time),
+            })
+        }
+        // Only a person can have brought this table back.
+        (None, ServiceState::Present(_)) => before.filter(|before| before.replaced),
+        (None, ServiceState::Missing) if restore::is_new(table) => None,
+        (None, _) => before,
+    };
+    record.filter(|record| annotation(table, ACCEPT_ANNOTATION) != Some(&record.table_id))
+}
+
+/// The plan for a missing table that has to wait for a decision.
+pub(super) fn hold(observed: &TableObservation) -> Option<TablePlan> {
+    let record = record(observed).filter(|record| observed.loss.is_some() && !record.replaced)?;
+    let message = message(&observed.table, &record);
+    let health = Health::Recoverable { available: false, reason: Reason::TableLost, message };
+    Some(TablePlan::new(TableStep::Report, health).again(LATER))
+}
+
+pub(super) fn condition(table: &Table, record: &VanishedTable) -> Condition {
+    Condition::new(DATA_LOST, true, Reason::TableLost.as_str(), message(table, record))
+}
+
+fn message(table: &Table, record: &VanishedTable) -> String {
+    let VanishedTable { table_id, noticed_at, .. } = record;
+    let name = &table.spec.table_name;
+    let object = table.metadata.name.as_deref().unwrap_or_default();
+    let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
+    let (outcome, target) = if record.replaced {
+        ("a new table has taken its name", format!("{name}-restored"))
+    } else {
+        ("the operator creates no other", name.clone())
+    };
+    let cluster = match table.spec.storage_cluster() {
+        DEFAULT_STORAGE_CLUSTER => String::new(),
+        cluster => format!(" --cluster {cluster}"),
+    };
+    let remedy = match &record.backup_arn {
+        Some(arn) => format!(
+            "To restore the newest backup, of {}: kubectl stator -n {namespace}{cluster} restore {target} --backup {arn}",
+            record.backup_creation_date_time.as_deref().unwrap_or("an unknown time")
+        ),
+        None => "The cluster has no backup of it".to_owned(),
+    };
+    format!(
+        "table {name} was found missing at {noticed_at}, and {outcome}. {remedy}; to accept the loss: \
+         kubectl annotate -n {namespace} --overwrite tables.stator.dev/{object} {ACCEPT_ANNOTATION}={table_id}"
+    )
+}
