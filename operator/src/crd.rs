@@ -23,7 +23,7 @@ pub mod vector_index;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt as _, ResourceExt as _};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use backup::Backup;
 pub use dax_cluster::{DaxCluster, DaxClusterSpec};
@@ -59,8 +59,14 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml_ng::Error> {
             definition.annotations_mut().extend(annotations);
             let name = format!("{}.yaml", definition.spec.names.plural);
             let mut value = tidy(serde_json::to_value(&definition).unwrap_or_default());
+            let schema = "/spec/versions/0/schema/openAPIV3Schema";
+            // Helm and Flux take an object without a status as ready. With this one they wait for the operator.
+            if let Some(Value::Object(status)) =
+                value.pointer_mut(&format!("{schema}/properties/status"))
+            {
+                status.insert("default".to_owned(), json!({"observedGeneration": -1}));
+            }
             if definition.spec.names.kind == "Table" {
-                let schema = "/spec/versions/0/schema/openAPIV3Schema";
                 // A Table may lack its spec, which the operator then writes to adopt an existing table.
                 if let Some(schema) = value.pointer_mut(schema).and_then(Value::as_object_mut) {
                     schema.remove("required");
@@ -152,6 +158,17 @@ mod tests {
             assert!(!text.contains("$ref"), "{name}");
             assert!(!text.contains("nullable"), "{name}");
             assert!(!text.contains("anyOf"), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_new_object_has_a_status_that_is_not_current() {
+        for (name, text) in manifests().unwrap() {
+            let definition: Value = serde_yaml_ng::from_str(&text).unwrap();
+            let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+            let status = &schema["properties"]["status"];
+            assert_eq!(status["default"], json!({"observedGeneration": -1}), "{name}");
+            assert_eq!(status.get("required"), None, "{name}");
         }
     }
 

@@ -184,6 +184,9 @@ impl Health {
             is(ACK_TERMINAL, terminal),
             is(ACK_RECOVERABLE, recoverable),
         ];
+        if terminal {
+            conditions.push(is(condition::STALLED, true));
+        }
         if let Self::Hibernated { .. } = self {
             conditions.push(is(condition::HIBERNATED, true));
         }
@@ -257,6 +260,7 @@ pub fn paused(before: &[Condition]) -> Vec<Condition> {
         said(READY),
     ];
     conditions.extend(kept(condition::HIBERNATED));
+    conditions.extend(kept(condition::STALLED));
     conditions.extend(kept(condition::ENCRYPTED));
     conditions.extend(kept(condition::SPREAD_RELAXED));
     conditions
@@ -293,6 +297,14 @@ mod tests {
         let conditions = health.conditions();
         assert_eq!(find(&conditions, ACK_RESOURCE_SYNCED).unwrap().status, "Unknown");
         assert_eq!(find(&conditions, READY).unwrap().status, "False");
+    }
+
+    #[test]
+    fn only_a_terminal_object_is_stalled() {
+        let is_stalled = |health: Health| find(&health.conditions(), "Stalled").is_some();
+        let (available, reason) = (true, Reason::Refused);
+        assert!(is_stalled(Health::Terminal { available, reason, message: String::new() }));
+        assert!(!is_stalled(Health::Recoverable { available, reason, message: String::new() }));
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub const PROGRESSING: &str = "Progressing";
 pub const DEGRADED: &str = "Degraded";
 /// What `kubectl wait --for=condition=Ready` waits for.
 pub const READY: &str = "Ready";
+/// The manifest must change. Tools that use kstatus, such as Flux, then report a failure. Present only while it is true.
+pub const STALLED: &str = "Stalled";
 /// The storage cluster has no pods, on purpose. Objects have this condition only while it is true.
 pub const HIBERNATED: &str = "Hibernated";
 /// A backup or a part of a recovery window cannot be restored, or the store needs attention. Present only while it is true.
