@@ -15,6 +15,10 @@ images:
 # The DNS domain of the Kubernetes cluster, for the TLS endpoint and certificate of caches. Default: cluster.local.
 clusterDomain: ""
 
+# The namespaces whose objects the operator manages. It then gets a Role in each, and no access to Secrets or pods elsewhere.
+# The namespaces must exist. Default: all namespaces, with a ClusterRole.
+watchNamespaces: []
+
 # Settings for the pods of the operator and of all clusters. `operator` and a cluster's spec override them. A change restarts the pods.
 pods:
   # Further labels.

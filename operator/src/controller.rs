@@ -14,6 +14,7 @@ mod deletions;
 mod disruption;
 mod encryption;
 pub mod global_table;
+mod lanes;
 pub mod migration;
 mod placement;
 mod replacement;
@@ -22,19 +23,25 @@ mod report;
 mod resize;
 pub mod rest_gateway;
 pub mod scheduled_backup;
+mod scope;
 mod secrets;
 pub mod storage_cluster;
+mod surroundings;
 pub mod table;
 mod table_restore;
 mod tls;
 pub mod trigger;
+mod upgrades;
 mod volume_growth;
 mod worker;
 
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _};
-use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::{
+    NamespaceResourceScope,
+    api::apps::v1::{Deployment, StatefulSet},
+};
 use kube::{
     Api, Resource,
     core::{DeserializeGuard, ObjectMeta},
@@ -58,9 +65,10 @@ use crate::{
     plan::{self, Health},
 };
 
-use self::report::Reported;
+use self::{lanes::Lanes, report::Reported};
 
 pub use context::Context;
+pub use scope::Scope;
 
 /// Why a reconcile failed. It is retried, with longer and longer pauses.
 #[derive(Debug, Error)]
@@ -140,115 +148,145 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 /// The longest pause before a retry.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// Reconciles of one kind that run at the same time. They mostly wait for answers. The bound keeps an operator that starts with
-/// thousands of objects from flooding the API server.
-const CONCURRENCY: u16 = 8;
+/// Selects the objects that the operator has created.
+const CHILDREN: &str = "app.kubernetes.io/managed-by=stator-operator";
 
-/// Starts all controllers. They end when `tasks` shuts down.
-pub fn start(context: &Arc<Context>, tasks: &TaskOwner) {
-    let client = context.kubernetes.client();
-    let config = || kube::runtime::controller::Config::default().concurrency(CONCURRENCY);
-
-    let tables =
-        Controller::new(Api::<DeserializeGuard<Table>>::all(client.clone()), watch_config());
-    let store = tables.store();
-    let siblings = tables.store();
-    let tables = tables.with_config(config()).watches(
-        Api::<DeserializeGuard<StorageCluster>>::all(client.clone()),
-        watch_config(),
-        // Tables wait for their storage cluster.
-        move |cluster| neighbours(&store, cluster.meta()),
-    );
-    run(tables, context, tasks, move |object, context| {
-        let known: Vec<Arc<DeserializeGuard<Table>>> = siblings.state();
-        table::reconcile(object, known, context)
-    });
-
-    deletions::follow::<Table>("deletions of tables", plan::deletion::farewell, context, tasks);
-
-    let children = watch_config().labels("app.kubernetes.io/managed-by=stator-operator");
-    let clusters = Controller::new(
-        Api::<DeserializeGuard<StorageCluster>>::all(client.clone()),
-        watch_config(),
-    )
-    .with_config(config())
-    .owns(Api::<StatefulSet>::all(client.clone()), children.clone());
-    run(clusters, context, tasks, storage_cluster::reconcile);
-
-    let caches =
-        Controller::new(Api::<DeserializeGuard<DaxCluster>>::all(client.clone()), watch_config())
-            .with_config(config())
-            .owns(Api::<StatefulSet>::all(client.clone()), children);
-    let known = caches.store();
-    let caches = caches.watches(
-        Api::<DeserializeGuard<StorageCluster>>::all(client.clone()),
-        watch_config(),
-        // Caches hibernate and wake with their storage cluster.
-        move |cluster| neighbours(&known, cluster.meta()),
-    );
-    run(caches, context, tasks, dax_cluster::reconcile);
-
-    let global_tables =
-        Controller::new(Api::<DeserializeGuard<GlobalTable>>::all(client.clone()), watch_config())
-            .with_config(config());
-    let known = global_tables.store();
-    let global_tables = global_tables.watches(
-        Api::<DeserializeGuard<Table>>::all(client),
-        watch_config(),
-        // Global tables wait for their Tables.
-        move |table| neighbours(&known, table.meta()),
-    );
-    run(global_tables, context, tasks, global_table::reconcile);
-    start_backups(context, tasks);
-    access::start(context, tasks);
-    start_workers::<Trigger, _>(context, tasks, trigger::reconcile);
-    start_workers::<Migration, _>(context, tasks, migration::reconcile);
-    start_workers::<RestGateway, _>(context, tasks, rest_gateway::reconcile);
+/// Starts all controllers for each of `scopes`. They end when `tasks` shuts down.
+pub fn start(context: &Arc<Context>, scopes: &[Scope], tasks: &TaskOwner) {
+    for scope in scopes {
+        let starter =
+            Starter { context: Arc::clone(context), scope: scope.clone(), tasks: tasks.clone() };
+        starter.tables();
+        starter.clusters();
+        starter.backups();
+        starter.workers::<Trigger, _>(trigger::reconcile);
+        starter.workers::<Migration, _>(migration::reconcile);
+        starter.workers::<RestGateway, _>(rest_gateway::reconcile);
+    }
+    access::start(context, scopes, tasks);
 }
 
-/// Starts the controller of a kind with workers, once its CRD is installed.
-fn start_workers<K, F>(
-    context: &Arc<Context>,
-    tasks: &TaskOwner,
-    reconcile: fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F,
-) where
-    K: Reported + Send + Sync + 'static,
-    F: Future<Output = Result<Action, ReconcileError>> + Send + 'static,
-{
-    let (context, owner) = (Arc::clone(context), tasks.clone());
-    tasks.spawn("definitions", async move {
-        let plural = K::plural(&()).into_owned();
-        let is_installed = async {
-            while !access::discovery::installed(&context)
-                .await
-                .is_ok_and(|all| all.contains(&plural))
-            {
-                tokio::time::sleep(plan::table::LATER).await;
+/// Starts the controllers of one scope.
+#[derive(Clone)]
+struct Starter {
+    context: Arc<Context>,
+    scope: Scope,
+    tasks: TaskOwner,
+}
+
+impl Starter {
+    fn api<K: Resource<DynamicType = (), Scope = NamespaceResourceScope>>(&self) -> Api<K> {
+        self.scope.api(self.context.kubernetes.client())
+    }
+
+    fn controller<K: Reported + Send + Sync + 'static>(&self) -> Controller<DeserializeGuard<K>> {
+        Controller::new(self.api(), watch_config())
+    }
+
+    fn tables(&self) {
+        let Self { context, tasks, .. } = self;
+        let tables = self.controller::<Table>();
+        let (known, siblings, shared) = (tables.store(), tables.store(), Arc::clone(context));
+        let tables = tables.watches(
+            self.api::<DeserializeGuard<StorageCluster>>(),
+            watch_config(),
+            // Tables wait for their storage cluster.
+            move |cluster| {
+                shared.surroundings.invalidate(cluster.meta());
+                neighbours(&known, cluster.meta())
+            },
+        );
+        run(tables, context, tasks, move |object, context| {
+            table::reconcile(object, siblings.state(), context)
+        });
+        let farewell = plan::deletion::farewell;
+        deletions::follow::<Table>("deletions of tables", self.api(), farewell, context, tasks);
+
+        let global_tables = self.controller::<GlobalTable>();
+        let known = global_tables.store();
+        let global_tables = global_tables.watches(
+            self.api::<DeserializeGuard<Table>>(),
+            watch_config(),
+            // Global tables wait for their Tables.
+            move |table| neighbours(&known, table.meta()),
+        );
+        run(global_tables, context, tasks, global_table::reconcile);
+    }
+
+    fn clusters(&self) {
+        let Self { context, tasks, .. } = self;
+        let children = watch_config().labels(CHILDREN);
+        let clusters =
+            self.controller::<StorageCluster>().owns(self.api::<StatefulSet>(), children.clone());
+        run(clusters, context, tasks, storage_cluster::reconcile);
+
+        let caches = self.controller::<DaxCluster>().owns(self.api::<StatefulSet>(), children);
+        let known = caches.store();
+        let caches = caches.watches(
+            self.api::<DeserializeGuard<StorageCluster>>(),
+            watch_config(),
+            // Caches hibernate and wake with their storage cluster.
+            move |cluster| neighbours(&known, cluster.meta()),
+        );
+        run(caches, context, tasks, dax_cluster::reconcile);
+    }
+
+    fn backups(&self) {
+        let Self { context, tasks, .. } = self;
+        run(self.controller::<Backup>(), context, tasks, backup::reconcile);
+        let farewell = plan::backup::farewell;
+        deletions::follow::<Backup>("deletions of backups", self.api(), farewell, context, tasks);
+
+        let schedules = self.controller::<ScheduledBackup>().watches(
+            self.api::<DeserializeGuard<Backup>>(),
+            watch_config().labels(SCHEDULE_LABEL),
+            // A schedule tells how its backups stand.
+            |backup| {
+                let meta = backup.meta();
+                let schedule = meta.labels.as_ref().and_then(|labels| labels.get(SCHEDULE_LABEL));
+                let namespace = meta.namespace.as_deref().unwrap_or_default();
+                schedule.map(|name| ObjectRef::new(name).within(namespace))
+            },
+        );
+        run(schedules, context, tasks, scheduled_backup::reconcile);
+    }
+
+    /// Starts the controller of a kind with workers, once its CRD is installed.
+    fn workers<K, F>(&self, reconcile: fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F)
+    where
+        K: Reported + Send + Sync + 'static,
+        F: Future<Output = Result<Action, ReconcileError>> + Send + 'static,
+    {
+        let starter = self.clone();
+        self.tasks.spawn("definitions", async move {
+            let Self { context, tasks, .. } = &starter;
+            let plural = K::plural(&()).into_owned();
+            let is_installed = async {
+                while !access::discovery::installed(context)
+                    .await
+                    .is_ok_and(|all| all.contains(&plural))
+                {
+                    tokio::time::sleep(plan::table::LATER).await;
+                }
+            };
+            if tasks.token().run_until_cancelled(is_installed).await.is_none() {
+                return;
             }
-        };
-        if owner.token().run_until_cancelled(is_installed).await.is_none() {
-            return;
-        }
-        let client = context.kubernetes.client();
-        let objects =
-            Controller::new(Api::<DeserializeGuard<K>>::all(client.clone()), watch_config());
-        let (of_table, of_cluster) = (objects.store(), objects.store());
-        let workers = watch_config().labels("app.kubernetes.io/managed-by=stator-operator");
-        let objects = objects
-            .with_config(kube::runtime::controller::Config::default().concurrency(CONCURRENCY))
-            .owns(Api::<Deployment>::all(client.clone()), workers)
-            .watches(
-                Api::<DeserializeGuard<Table>>::all(client.clone()),
-                watch_config(),
-                move |table| neighbours(&of_table, table.meta()),
-            )
-            .watches(
-                Api::<DeserializeGuard<StorageCluster>>::all(client),
-                watch_config(),
-                move |cluster| neighbours(&of_cluster, cluster.meta()),
-            );
-        run(objects, &context, &owner, reconcile);
-    });
+            let objects = starter.controller::<K>();
+            let (of_table, of_cluster) = (objects.store(), objects.store());
+            let objects = objects
+                .owns(starter.api::<Deployment>(), watch_config().labels(CHILDREN))
+                .watches(starter.api::<DeserializeGuard<Table>>(), watch_config(), move |table| {
+                    neighbours(&of_table, table.meta())
+                })
+                .watches(
+                    starter.api::<DeserializeGuard<StorageCluster>>(),
+                    watch_config(),
+                    move |cluster| neighbours(&of_cluster, cluster.meta()),
+                );
+            run(objects, context, tasks, reconcile);
+        });
+    }
 }
 
 /// The objects in the namespace of another one.
@@ -261,36 +299,12 @@ where
     near.map(|object| ObjectRef::from_obj(&**object)).collect()
 }
 
-fn start_backups(context: &Arc<Context>, tasks: &TaskOwner) {
-    let client = context.kubernetes.client();
-    let config = || kube::runtime::controller::Config::default().concurrency(CONCURRENCY);
-    let backups =
-        Controller::new(Api::<DeserializeGuard<Backup>>::all(client.clone()), watch_config())
-            .with_config(config());
-    run(backups, context, tasks, backup::reconcile);
-    deletions::follow::<Backup>("deletions of backups", plan::backup::farewell, context, tasks);
-
-    let all = Api::<DeserializeGuard<ScheduledBackup>>::all(client.clone());
-    let schedules = Controller::new(all, watch_config()).with_config(config()).watches(
-        Api::<DeserializeGuard<Backup>>::all(client),
-        watch_config().labels(SCHEDULE_LABEL),
-        // A schedule tells how its backups stand.
-        |backup| {
-            let meta = backup.meta();
-            let schedule = meta.labels.as_ref().and_then(|labels| labels.get(SCHEDULE_LABEL));
-            let namespace = meta.namespace.as_deref().unwrap_or_default();
-            schedule.map(|name| ObjectRef::new(name).within(namespace))
-        },
-    );
-    run(schedules, context, tasks, scheduled_backup::reconcile);
-}
-
 /// Runs a controller as a task. An object that cannot be read stops neither the watch nor the other objects.
 fn run<K, F>(
     controller: Controller<DeserializeGuard<K>>,
     context: &Arc<Context>,
     tasks: &TaskOwner,
-    mut reconcile: impl FnMut(Arc<DeserializeGuard<K>>, Arc<Context>) -> F + Send + 'static,
+    reconcile: impl Fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F + Send + Sync + 'static,
 ) where
     K: Reported + Send + Sync + 'static,
     F: Future<Output = Result<Action, ReconcileError>> + Send + 'static,
@@ -301,16 +315,22 @@ fn run<K, F>(
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         format!("{kind}/{}/{}", namespace.unwrap_or_default(), name.unwrap_or_default())
     };
-    let stop = tasks.token().cancelled_owned();
-    let stream = controller.graceful_shutdown_on(stop).run(
+    let (lanes, reconcile, token) = (Arc::new(Lanes::new()), Arc::new(reconcile), tasks.token());
+    let stream = controller.graceful_shutdown_on(tasks.token().cancelled_owned()).run(
         move |object, context| {
             let metrics = context.metrics.clone();
             let key = key_of(&object);
             let context_after = Arc::clone(&context);
-            let future = reconcile(object, context);
+            let (lanes, reconcile, token) = (Arc::clone(&lanes), Arc::clone(&reconcile), token.clone());
+            let namespace = object.meta().namespace.as_deref().unwrap_or_default();
+            let cluster = object.0.as_ref().ok().and_then(K::storage_cluster).unwrap_or_default();
+            let lane = format!("{namespace}/{cluster}");
             async move {
+                let Some(_slot) = token.run_until_cancelled(lanes.enter(lane)).await else {
+                    return Ok(Action::await_change());
+                };
                 let start = tokio::time::Instant::now();
-                let result = future.await;
+                let result = Box::pin(reconcile(object, context)).await;
                 metrics.durations.observe(start.elapsed().as_secs_f64());
                 let label = result.as_ref().map_or_else(ReconcileError::name, |_| "ok");
                 metrics.reconciles.get_or_create(&crate::metrics::ReconcileLabels { kind, result: label }).inc();

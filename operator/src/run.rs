@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     apply::Kubernetes,
     client,
-    controller::{self, Context},
+    controller::{self, Context, Scope},
     defaults::Defaults,
     leadership::Leadership,
     lease::Elector,
@@ -68,6 +68,9 @@ pub struct RunArgs {
     /// Addresses of this pod, separated by commas. If one is IPv6, the operator and the pods that it creates listen on both families.
     #[arg(long, env = "STATOR_POD_IPS", value_delimiter = ',')]
     pub pod_ips: Vec<IpAddr>,
+    /// The namespaces whose objects the operator manages, separated by commas. Default: all.
+    #[arg(long, env = "STATOR_WATCH_NAMESPACES", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub watch_namespaces: Vec<String>,
     /// Seconds between reconciles of an object that needs no change; 1 to 3600.
     #[arg(long, env = "STATOR_RESYNC_SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub resync_seconds: u64,
@@ -104,6 +107,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
         namespace,
         pod_name,
         pod_ips,
+        watch_namespaces,
         resync_seconds,
         ops_listen,
         webhook_listen,
@@ -122,7 +126,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let ops_listen = ops_listen.unwrap_or_else(|| defaults.pods.listen(OPS_PORT));
     let webhook_listen = webhook_listen.unwrap_or_else(|| defaults.pods.listen(webhook_port));
     tracing::info!(
-        ?defaults_file, lease_name, namespace, ?pod_name, resync_seconds, %ops_listen,
+        ?defaults_file, lease_name, namespace, ?pod_name, ?watch_namespaces, resync_seconds, %ops_listen,
         storage_node_image = defaults.storage_node_image, dax_proxy_image = defaults.dax_proxy_image,
         "starting"
     );
@@ -164,7 +168,8 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     // A standby is ready, too: an upgrade waits for it before it stops the leader.
     readiness.set_ready();
     let stop = stop_at_signal(&ops_tasks);
-    let result = lead(&mut elector, &context, &tasks, &stop, &metrics).await;
+    let scopes = Scope::of(watch_namespaces);
+    let result = lead(&mut elector, &context, &scopes, &tasks, &stop, &metrics).await;
     readiness.set_not_ready("shutting down".to_owned());
     // After a lost lease another operator leads, or soon will.
     let grace = if result.is_ok() { GRACE } else { Duration::ZERO };
@@ -224,6 +229,7 @@ fn stop_at_signal(tasks: &TaskOwner) -> CancellationToken {
 async fn lead(
     elector: &mut Elector,
     context: &Arc<Context>,
+    scopes: &[Scope],
     tasks: &TaskOwner,
     stop: &CancellationToken,
     metrics: &Metrics,
@@ -234,7 +240,7 @@ async fn lead(
     }
     tracing::info!("leading");
     let leadership = elector.leadership();
-    controller::start(context, tasks);
+    controller::start(context, scopes, tasks);
     let held = tokio::select! {
         biased;
         failure = tasks.failed() => Err(anyhow::Error::new(failure)),

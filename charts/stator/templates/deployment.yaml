@@ -60,6 +60,10 @@ spec:
               value: {{ include "stator.name" . }}
             - name: STATOR_RESYNC_SECONDS
               value: {{ .Values.operator.resyncSeconds | quote }}
+            {{- with .Values.watchNamespaces }}
+            - name: STATOR_WATCH_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
             - name: STATOR_LOG_FILTER
               value: {{ .Values.operator.logFilter | quote }}
             {{- if .Values.webhook.enabled }}

@@ -1,16 +1,5 @@
-# The comment of each rule says what the operator needs it for. It may delete only
-# - pods, one at a time during a rolling update, and those of fenced storage nodes,
-# - the StatefulSet and the volume claims of storage nodes that have left their cluster,
-# - backups that a schedule no longer keeps,
-# - the Deployments of workers that must not run,
-# - network policies, when they are switched off.
-# It reads Secrets by name and cannot list them.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata:
-  name: {{ include "stator.name" . }}
-  labels: {{- include "stator.labels" . | nindent 4 }}
-rules:
+{{- /* The rules for the objects of one namespace. They are in the ClusterRole, or in a Role for each of `watchNamespaces`. */}}
+{{- define "stator.namespacedRules" }}
   # The controllers watch these.
   - apiGroups: [stator.dev]
     resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, roles, policies, accesskeys, triggers, migrations, restgateways]
@@ -58,9 +47,6 @@ rules:
       - migrations/status
       - restgateways/status
     verbs: [patch]
-  # The issuer and the public keys of service account tokens.
-  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
-    verbs: [get]
   # For `tls.issuerRef`.
   - apiGroups: [cert-manager.io]
     resources: [certificates]
@@ -112,6 +98,39 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, patch, delete]
+  # Rolling updates evict outdated pods one at a time, and delete those that do not run or whose cluster has never formed.
+  # A fence deletes the pod of its node, and takes its scheduling gate off the other pods of the rack.
+  # Pods that lack a grant are listed, and lose their label when they have one.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+  # To say why a StatefulSet cannot create a pod.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  - apiGroups: [events.k8s.io]
+    resources: [events]
+    verbs: [create, patch]
+{{- end }}
+# The comment of each rule says what the operator needs it for. It may delete only
+# - pods, one at a time during a rolling update, and those of fenced storage nodes,
+# - the StatefulSet and the volume claims of storage nodes that have left their cluster,
+# - backups that a schedule no longer keeps,
+# - the Deployments of workers that must not run,
+# - network policies, when they are switched off.
+# It reads Secrets by name and cannot list them.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "stator.name" . }}
+  labels: {{- include "stator.labels" . | nindent 4 }}
+rules:
+  # The issuer and the public keys of service account tokens.
+  - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
+    verbs: [get]
   # To say why a volume keeps its pod from being scheduled, whether a kube node is left that can reach it, and which kube node
   # has stopped answering. Also to count the kube nodes and zones for a new cluster.
   - apiGroups: [storage.k8s.io]
@@ -123,18 +142,12 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [list]
-  # Rolling updates evict outdated pods one at a time, and delete those that do not run or whose cluster has never formed.
-  # A fence deletes the pod of its node, and takes its scheduling gate off the other pods of the rack.
-  # Pods that lack a grant are listed, and lose their label when they have one.
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [list, patch, delete]
-  - apiGroups: [""]
-    resources: [pods/eviction]
-    verbs: [create]
   # The deletion policy of a namespace.
   - apiGroups: [""]
     resources: [namespaces]
+    {{- with .Values.watchNamespaces }}
+    resourceNames: {{ toJson . }}
+    {{- end }}
     verbs: [get]
 {{- if .Values.webhook.enabled }}
   # The authority of the webhook's certificate.
@@ -143,13 +156,35 @@ rules:
     resourceNames: [{{ include "stator.name" . }}]
     verbs: [get, patch]
 {{- end }}
-  # To say why a StatefulSet cannot create a pod.
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [list]
-  - apiGroups: [events.k8s.io]
-    resources: [events]
-    verbs: [create, patch]
+{{- if not .Values.watchNamespaces }}
+{{- include "stator.namespacedRules" . }}
+{{- end }}
+{{- range .Values.watchNamespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ include "stator.name" $ }}-manager
+  namespace: {{ quote . }}
+  labels: {{- include "stator.labels" $ | nindent 4 }}
+rules:
+{{- include "stator.namespacedRules" $ }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "stator.name" $ }}-manager
+  namespace: {{ quote . }}
+  labels: {{- include "stator.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ include "stator.name" $ }}-manager
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "stator.name" $ }}
+    namespace: {{ $.Release.Namespace }}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -179,6 +214,16 @@ rules:
     resources: [leases]
     resourceNames: [{{ include "stator.name" . }}]
     verbs: [get, update]
+  {{- if and .Values.watchNamespaces .Values.webhook.enabled }}
+  # The webhook's certificate and its authority.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ include "stator.name" . }}-webhook-tls, {{ include "stator.name" . }}-webhook-ca]
+    verbs: [get, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

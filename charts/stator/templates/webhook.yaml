@@ -40,6 +40,11 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: [kube-system]
+        {{- with .Values.watchNamespaces }}
+        - key: kubernetes.io/metadata.name
+          operator: In
+          values: {{ toJson . }}
+        {{- end }}
     # The API server calls the operator only for pods with the annotation, so the operator's own pod never waits for it.
     matchConditions:
       - name: asks-for-a-cache
@@ -66,6 +71,11 @@ webhooks:
         - key: kubernetes.io/metadata.name
           operator: NotIn
           values: [kube-system]
+        {{- with .Values.watchNamespaces }}
+        - key: kubernetes.io/metadata.name
+          operator: In
+          values: {{ toJson . }}
+        {{- end }}
     matchConditions:
       - name: asks-for-a-role
         expression: "has(object.metadata.annotations) && 'stator.dev/identity' in object.metadata.annotations && object.metadata.annotations['stator.dev/identity'] != 'false'"

@@ -46,7 +46,7 @@ pub async fn reconcile_backup(seen: &Backup, context: &Context) -> Result<Action
     let Some(backup) = live(seen, context).await? else {
         return Ok(Action::await_change());
     };
-    let result = converge(backup.clone(), context).await;
+    let result = Box::pin(converge(backup.clone(), context)).await;
     if let Err(error) = &result {
         let status = backup.status.clone().unwrap_or_default();
         report_failure(&backup, status, error, context).await;

@@ -12,7 +12,7 @@ use kube::{api::ObjectMeta, runtime::controller::Action};
 use parking_lot::Mutex;
 use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
-use super::{access::grants::Reports, report::Reported as _};
+use super::{access::grants::Reports, report::Reported as _, surroundings, upgrades::Upgrades};
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
@@ -45,6 +45,10 @@ pub struct Context {
     pub resync: Duration,
     /// By namespace, while it has objects that grant access.
     pub(super) access: Mutex<BTreeMap<String, Reports>>,
+    /// What Tables have last read about their storage clusters.
+    pub(super) surroundings: surroundings::Cache,
+    /// Which cluster restarts its pods for an upgrade.
+    pub(super) upgrades: Upgrades,
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
     failures: Mutex<BTreeMap<String, u32>>,
     /// Since when the clusters are missing that Tables need; at most one entry for each cluster that a manifest names.
@@ -76,6 +80,8 @@ impl Context {
             metrics,
             resync,
             access: Mutex::default(),
+            surroundings: surroundings::Cache::default(),
+            upgrades: Upgrades::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),
             pauses: Mutex::default(),

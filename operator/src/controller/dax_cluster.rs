@@ -8,7 +8,7 @@ use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
     Context, ReconcileError, is_paused, live_cluster, readable,
-    report::{report, report_failure, report_pause},
+    report::{Reported as _, report, report_failure, report_pause},
     secrets, tls,
 };
 use crate::{
@@ -19,7 +19,11 @@ use crate::{
         security::certificate,
         storage,
     },
-    crd::{DaxCluster, Reason, StorageCluster, dax_cluster::DaxClusterStatus},
+    crd::{
+        DaxCluster, Reason, StorageCluster,
+        condition::{READY, find},
+        dax_cluster::DaxClusterStatus,
+    },
     names::{DAX_CLUSTER_LABEL, DAX_OPS_PORT, DaxNames},
     observe::{self, AddressedPod},
     plan::{
@@ -97,6 +101,7 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
             plan
         }
     };
+    context.upgrades.note(DaxCluster::KIND, &cluster.metadata, &plan.health, context.now());
     report(cluster, plan.status, &plan.health, context).await?;
     if let Some(event) = plan.event {
         context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
@@ -127,7 +132,34 @@ async fn prepare(
         return Ok(Err(Health::Recoverable { available: false, reason, message }));
     }
     secrets::dax_peer_certificates(names, context).await?;
+    if is_upgrade(cluster, &children, context).await?
+        && let Some(waiting) =
+            context.upgrades.wait(DaxCluster::KIND, &cluster.metadata, context.now())
+    {
+        return Ok(Err(waiting));
+    }
     Ok(Ok(children))
+}
+
+/// Whether writing `children` would restart the pods of a healthy cache whose spec has not changed.
+async fn is_upgrade(
+    cluster: &DaxCluster,
+    children: &[Child],
+    context: &Context,
+) -> Result<bool, ReconcileError> {
+    let ready = cluster.status.as_ref().and_then(|status| find(&status.conditions, READY));
+    let is_settled = ready.is_some_and(|ready| {
+        ready.observed_generation == cluster.metadata.generation
+            && (ready.is_true() || ready.has_reason(Reason::WaitingForUpgrade))
+    });
+    let Some(set) = children.iter().find(|child| is_settled && child.kind == "StatefulSet") else {
+        return Ok(false);
+    };
+    Ok(context.kubernetes.read(set).await?.is_some_and(|live| {
+        let is_same = |pointer| live.pointer(pointer) == set.body.pointer(pointer);
+        // Hibernation changes the number of pods, and does not wait.
+        is_same("/spec/replicas") && !is_same("/metadata/annotations/stator.dev~1applied-hash")
+    }))
 }
 
 /// Returns what is missing. A pod whose Secret is missing does not start, and only the pod's own status would say so.

@@ -18,6 +18,7 @@ use crate::{client::watch_config, plan::EventDraft};
 /// Publishes what `farewell` says about each deleted object, until `tasks` shuts down.
 pub(super) fn follow<K>(
     name: &'static str,
+    all: Api<DeserializeGuard<K>>,
     farewell: fn(&K) -> Option<EventDraft>,
     context: &Arc<Context>,
     tasks: &TaskOwner,
@@ -29,7 +30,6 @@ pub(super) fn follow<K>(
         + Send
         + 'static,
 {
-    let all = Api::<DeserializeGuard<K>>::all(context.kubernetes.client());
     let deletions = watcher(all, watch_config()).default_backoff();
     let deletions = deletions.take_until(tasks.token().cancelled_owned());
     let context = Arc::clone(context);

@@ -38,6 +38,11 @@ pub(super) trait Reported:
     const KIND: &'static str;
     /// Whether ACK has this kind as well. Only then do its objects have ACK's conditions.
     const IS_IN_ACK: bool;
+
+    /// The storage cluster in whose queue the object waits. `None`: it waits in that of its namespace.
+    fn storage_cluster(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// What the status of every kind has.
@@ -48,10 +53,11 @@ pub(super) trait CommonStatus: Clone + Default + PartialEq + Serialize {
 }
 
 macro_rules! reported {
-    ($($kind:ident, $status:ty, $is_in_ack:literal;)*) => {$(
+    ($($kind:ident, $status:ty, $is_in_ack:literal $(, $method:item)?;)*) => {$(
         impl Reported for $kind {
             const KIND: &'static str = stringify!($kind);
             const IS_IN_ACK: bool = $is_in_ack;
+            $($method)?
         }
 
         impl CommonStatus for $status {
@@ -71,7 +77,7 @@ macro_rules! reported {
 }
 
 reported! {
-    Table, TableStatus, true;
+    Table, TableStatus, true, fn storage_cluster(&self) -> Option<&str> { Some(self.spec.storage_cluster()) };
     GlobalTable, GlobalTableStatus, true;
     Backup, BackupStatus, true;
     ScheduledBackup, ScheduledBackupStatus, false;
@@ -96,10 +102,32 @@ impl Reported for AccessKey {
 /// Reports `health`, and counts the object as degraded while something is wrong with it. `status` comes without conditions.
 pub(super) async fn report<K: Reported>(
     object: &K,
-    mut status: K::Status,
+    status: K::Status,
     health: &Health,
     context: &Context,
 ) -> Result<(), ReconcileError> {
+    let (status, events) = prepare(object, status, health, context);
+    write(object, &status, &events, context).await
+}
+
+/// Counts the object as [`report`] does, and returns whether that would write nothing.
+pub(super) fn is_reported<K: Reported>(
+    object: &K,
+    status: K::Status,
+    health: &Health,
+    context: &Context,
+) -> bool {
+    let (status, events) = prepare(object, status, health, context);
+    events.is_empty() && object.status() == Some(&status)
+}
+
+/// Returns the whole status, and the Events about its changes.
+fn prepare<K: Reported>(
+    object: &K,
+    mut status: K::Status,
+    health: &Health,
+    context: &Context,
+) -> (K::Status, Vec<EventDraft>) {
     let before = known_conditions(object);
     let health = &context.with_grace(K::KIND, object.meta(), health, before);
     context.note_health(K::KIND, object.meta(), health);
@@ -129,7 +157,9 @@ pub(super) async fn report<K: Reported>(
     for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED, condition::SPREAD_RELAXED] {
         conditions.extend(condition::find(status.conditions(), kind).cloned());
     }
-    write(object, status, conditions, events, context).await
+    let generation = object.meta().generation;
+    *status.conditions_mut() = condition::merge(before, conditions, generation, context.now());
+    (status, events)
 }
 
 /// Reports why a reconcile failed. `status` is the last one: whatever runs goes on running.
@@ -154,8 +184,10 @@ pub(super) async fn report_pause<K: Reported>(
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let before = known_conditions(object);
-    let status = object.status().cloned().unwrap_or_default();
-    write(object, status, paused(before), Vec::from_iter(pause_event(before)), context).await
+    let mut status = object.status().cloned().unwrap_or_default();
+    let generation = *status.generation_mut();
+    *status.conditions_mut() = condition::merge(before, paused(before), generation, context.now());
+    write(object, &status, pause_event(before).as_slice(), context).await
 }
 
 /// Writes a status before a step whose answer may get lost, so that the next operator knows of the step. The conditions stay. Returns
@@ -176,20 +208,16 @@ fn known_conditions<K: Reported>(object: &K) -> &[Condition] {
     object.status().map(CommonStatus::conditions).unwrap_or_default()
 }
 
-/// Merges the conditions into the status, writes it if it differs from the live one, and publishes the Events.
+/// Writes the status if it differs from the live one, and publishes the Events.
 async fn write<K: Reported>(
     object: &K,
-    mut status: K::Status,
-    conditions: Vec<Condition>,
-    events: Vec<EventDraft>,
+    status: &K::Status,
+    events: &[EventDraft],
     context: &Context,
 ) -> Result<(), ReconcileError> {
-    let generation = *status.generation_mut();
-    let before = known_conditions(object);
-    *status.conditions_mut() = condition::merge(before, conditions, generation, context.now());
-    context.kubernetes.report(object, object.status(), &status).await?;
+    context.kubernetes.report(object, object.status(), status).await?;
     for event in events {
-        context.kubernetes.publish(&object.object_ref(&()), &event).await;
+        context.kubernetes.publish(&object.object_ref(&()), event).await;
     }
     Ok(())
 }

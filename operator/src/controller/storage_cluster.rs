@@ -15,7 +15,7 @@ use super::{
     placement::unless_forbidden,
     readable,
     replacement::replace,
-    report::{report, report_failure, report_pause},
+    report::{Reported as _, report, report_failure, report_pause},
     resize::{outsiders, resize, standing},
     secrets, tls,
     volume_growth::grow_volumes,
@@ -145,6 +145,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         Some((reason, message)) => plan.hold(reason, message),
         None => Box::pin(tls::advance(&observed, &mut plan, &keys, context)).await?,
     }
+    pace(&mut plan, written, served.as_ref(), context);
     disrupt(&observed, &mut plan, &keys, context).await?;
     if let Some(restore) = plan.restore.clone() {
         bring_back(&restore, &observed, &mut plan, &keys, context).await;
@@ -163,6 +164,24 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     }
     report(cluster, plan.status, &plan.health, context).await?;
     Ok(context.again(plan.again))
+}
+
+/// Postpones a rolling update that the spec has not asked for, while another cluster has one.
+fn pace(
+    plan: &mut StoragePlan,
+    cluster: &StorageCluster,
+    served: Option<&StorageClusterSpec>,
+    context: &Context,
+) {
+    let (kind, now) = (StorageCluster::KIND, context.now());
+    if plan.disturbs()
+        && served == Some(&cluster.spec)
+        && matches!(plan.health, Health::Progressing { available: true, .. })
+        && let Some(waiting) = context.upgrades.wait(kind, &cluster.metadata, now)
+    {
+        plan.postpone(waiting);
+    }
+    context.upgrades.note(kind, &cluster.metadata, &plan.health, now);
 }
 
 /// Reads everything that the plan depends on, after the children were written. `present` are the names of the pods that there are to be.

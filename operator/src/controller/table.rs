@@ -2,25 +2,23 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Namespace;
-use kube::{Api, Resource as _, core::DeserializeGuard, runtime::controller::Action};
+use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
-    Context, ReconcileError, absence,
+    Context, ReconcileError,
     access::grants::await_grants,
     adoption,
     database::Database,
     live, placement, readable, replication,
-    report::{Reported as _, note, report, report_failure},
+    report::{Reported as _, is_reported, note, report, report_failure},
+    surroundings::{self, Surroundings},
     table_restore,
 };
 use crate::{
     crd::{DaxCluster, StorageCluster, Table, table::DEFAULT_STORAGE_CLUSTER},
     names::StorageNames,
     plan::{
-        EventDraft, creation_order,
-        deletion::{NAMESPACE_POLICY_ANNOTATION, POLICY_ANNOTATION},
-        refusal,
+        EventDraft, creation_order, grace, refusal,
         table::{
             ClusterState, FINALIZER, LATER, ServiceState, TableObservation, TablePlan, TableStep,
             cache, is_unfinished,
@@ -51,7 +49,57 @@ pub(super) async fn reconcile(
     };
     let others: Vec<&Table> = known.iter().filter_map(|other| other.0.as_ref().ok()).collect();
     let older = older_sibling(&table, &others);
-    reconcile_table(&table, older, &context).await
+    drop(known);
+    reconcile_watched_table(&table, older, &context).await
+}
+
+/// As [`reconcile_table`], for the watch's copy of an object. It asks the API server nothing about a Table that needs nothing.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn reconcile_watched_table(
+    seen: &Table,
+    older_sibling: Option<String>,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    match Box::pin(at_rest(seen, older_sibling.clone(), context)).await {
+        Some(action) => Ok(action),
+        None => reconcile_table(seen, older_sibling, context).await,
+    }
+}
+
+/// Returns when to check again, if the cached objects and the database show that there is nothing to do or to report.
+async fn at_rest(
+    table: &Table,
+    older_sibling: Option<String>,
+    context: &Context,
+) -> Option<Action> {
+    let is_seen = table.status.as_ref()?.observed_generation == table.metadata.generation;
+    let replicates =
+        table.spec.table_replicas.is_some() || table.stator_status()?.replication.is_some();
+    if !is_seen || replicates {
+        return None;
+    }
+    let surroundings = surroundings::cached(table, context)?;
+    // The next attempt reports an error.
+    let observed = observe(table.clone(), older_sibling, &surroundings, context).await.ok()?;
+    let mut plan = plan(&observed);
+    let mut status = status(table, &plan);
+    await_grants(table, &mut plan, &mut status, context);
+    let is_at_rest = plan.step == TableStep::Report
+        && plan.events.is_empty()
+        && !cache::may_wait(table, &plan.health, context.now())
+        && is_reported(table, status, &plan.health, context);
+    is_at_rest.then(|| next_check(table, &plan, context))
+}
+
+fn next_check(table: &Table, plan: &TablePlan, context: &Context) -> Action {
+    let before =
+        table.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    context.again(plan.again.map(|pause| {
+        pause.max(grace::backoff(&plan.health, before, context.now()).min(context.resync))
+    }))
 }
 
 /// Observes, takes one step, and reports.
@@ -84,7 +132,9 @@ async fn converge(
     older_sibling: Option<String>,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
-    let (observed, database) = Box::pin(observe(table, older_sibling, context)).await?;
+    let surroundings = Box::pin(surroundings::read(&table, context)).await?;
+    let database = surroundings.database.as_ref();
+    let observed = Box::pin(observe(table, older_sibling, &surroundings, context)).await?;
     let mut plan = plan(&observed);
     let before = &observed.table;
     let noted = match plan.step {
@@ -101,7 +151,7 @@ async fn converge(
     };
     let table = noted.as_ref().unwrap_or(before);
     let about = table.object_ref(&());
-    match do_step(&plan, table, database.as_ref(), context).await? {
+    match do_step(&plan, table, database, context).await? {
         Outcome::Done(events) => plan.events.extend(events),
         Outcome::Created(created) => {
             let note = format!("table {} is created", table.spec.table_name);
@@ -117,7 +167,7 @@ async fn converge(
                 plan.restore = None;
             }
             let (needs, now) = (plan.step.needs(), context.now());
-            let cluster = database.as_ref().map(|database| &*database.cluster);
+            let cluster = database.map(|database| &*database.cluster);
             plan.health = refusal::health(&plan.health, &error, needs, cluster, now);
             let pause = if noted.is_some() { refusal::pause(&plan.health) } else { LATER };
             if noted.is_some() && is_refused {
@@ -143,44 +193,25 @@ async fn converge(
         cache::wait(&mut plan, found.as_ref(), observed.default_dax.as_ref());
     }
     report(table, status, &plan.health, context).await?;
-    Ok(context.again(plan.again))
+    Ok(next_check(table, &plan, context))
 }
 
 async fn observe(
     table: Table,
     older_sibling: Option<String>,
+    surroundings: &Surroundings,
     context: &Context,
-) -> Result<(TableObservation, Option<Database>), ReconcileError> {
-    let kubernetes = &context.kubernetes;
-    let namespace = table.metadata.namespace.clone().unwrap_or_default();
-    let has_own_policy = table.metadata.annotations.as_ref();
-    let has_own_policy = has_own_policy.is_some_and(|map| map.contains_key(POLICY_ANNOTATION));
-    let namespace_deletion_policy = if has_own_policy {
-        None
-    } else {
-        let namespaces: Api<Namespace> = Api::all(kubernetes.client());
-        let annotations = namespaces
-            .get_opt(&namespace)
-            .await?
-            .and_then(|namespace| namespace.metadata.annotations);
-        annotations.and_then(|annotations| annotations.get(NAMESPACE_POLICY_ANNOTATION).cloned())
-    };
-    let names = StorageNames::new(table.spec.storage_cluster(), &namespace);
-    let cluster = absence::storage_cluster(&table, &names, context).await?;
-    let default_dax = if names.cluster == DEFAULT_STORAGE_CLUSTER {
-        absence::default_dax(&namespace, context).await?
-    } else {
-        None
-    };
+) -> Result<TableObservation, ReconcileError> {
+    let Surroundings { namespace_deletion_policy, cluster, default_dax, database } = surroundings;
     let mut observed = TableObservation {
-        cluster: match &cluster {
+        cluster: match cluster {
             Ok(cluster) => cluster_state(cluster),
             Err(absence) => ClusterState::Missing(absence.clone()),
         },
         table,
-        namespace_deletion_policy,
+        namespace_deletion_policy: namespace_deletion_policy.clone(),
         older_sibling,
-        default_dax,
+        default_dax: default_dax.clone(),
         defaults: context.defaults.storage_cluster.clone(),
         service: ServiceState::Unknown,
         restore: None,
@@ -189,13 +220,13 @@ async fn observe(
         global: None,
     };
     let is_available = observed.cluster == ClusterState::Available;
-    let Some(cluster) = cluster.ok().filter(|_| is_available) else {
-        return Ok((observed, None));
+    let Some(cluster) = cluster.as_ref().ok().filter(|_| is_available) else {
+        return Ok(observed);
     };
-    let Some(database) = Database::connect(&cluster, context).await? else {
-        observed.cluster =
-            ClusterState::NotAvailable(format!("Secret {} is missing", names.operator_secret()));
-        return Ok((observed, None));
+    let Some(database) = database else {
+        let secret = StorageNames::of(cluster).operator_secret();
+        observed.cluster = ClusterState::NotAvailable(format!("Secret {secret} is missing"));
+        return Ok(observed);
     };
     // With the settings of removed fields, which the status lists.
     let spec = removed::with_defaults(&observed.table);
@@ -205,7 +236,7 @@ async fn observe(
         Err(error) => ServiceState::Unreachable(error.to_string()),
     };
     if observed.service == ServiceState::Missing {
-        check_identity(&mut observed, &cluster, &database, context).await?;
+        check_identity(&mut observed, cluster, database, context).await?;
     }
     if observed.service == ServiceState::Missing
         && observed.cluster == ClusterState::Available
@@ -226,8 +257,8 @@ async fn observe(
             Err(error) => observed.service = ServiceState::Unreachable(error.to_string()),
         }
     }
-    observed.restore = table_restore::observe(&observed, &cluster, &database, context).await?;
-    Ok((observed, Some(database)))
+    observed.restore = table_restore::observe(&observed, cluster, database, context).await?;
+    Ok(observed)
 }
 
 /// Before a table is made: the volumes may have been lost since the last look at the storage cluster. Then an empty table would take

@@ -131,6 +131,7 @@ reasons! {
     WaitingForPeer,
     WaitingForStorageCluster,
     WaitingForTable,
+    WaitingForUpgrade,
     Waking,
     WorkerNotReady,
     WorkerOutage,

@@ -52,6 +52,15 @@ pub fn judge(health: Health, lasts: Duration) -> Health {
     }
 }
 
+/// The least time until an object with this `health` is checked again: a quarter of the time for which it has been degraded.
+///
+/// So retries become exponentially rarer, also across a restart of the operator. A change of the object causes a check at once.
+pub fn backoff(health: &Health, before: &[Condition], now: Timestamp) -> Duration {
+    let degraded = find(before, DEGRADED).filter(|it| it.is_true() && health.is_degraded());
+    let since = degraded.and_then(|it| it.last_transition_time.as_deref()?.parse().ok());
+    since.map_or(Duration::ZERO, |since| now.duration_since(since).unsigned_abs() / 4)
+}
+
 /// Whether the condition has had its status for less than [`GRACE`].
 pub fn is_recent(condition: &Condition, now: Timestamp) -> bool {
     let since = condition.last_transition_time.as_deref().and_then(|time| time.parse().ok());

@@ -219,6 +219,18 @@ pub struct StoragePlan {
 }
 
 impl StoragePlan {
+    /// Whether the next step of a rolling update disturbs a node that serves.
+    pub fn disturbs(&self) -> bool {
+        matches!(self.rollout, RolloutStep::DrainLeaders { .. } | RolloutStep::EvictPod { .. })
+    }
+
+    /// Postpones a rolling update. The time of waiting does not count towards the progress deadline.
+    pub fn postpone(&mut self, waiting: Health) {
+        self.rollout = RolloutStep::Wait(waiting.words().1.to_owned());
+        (self.status.progress, self.again) = (None, Some(super::table::LATER));
+        self.health = waiting;
+    }
+
     /// Keeps the pods that run, because a new one might lack a Secret.
     pub fn hold(&mut self, reason: Reason, message: String) {
         // A pod that does not run may be waiting for a Secret that the template no longer names.

@@ -7,7 +7,7 @@ use stator_kit::clock::WallClock as _;
 use stator_operator::{
     children::secrets::KeyPair,
     controller::{
-        Context,
+        Context, Scope,
         access::{pods::Told, reconcile_access},
     },
     plan::access::Settings,
@@ -338,7 +338,7 @@ async fn a_pod_without_a_grant_gets_an_event_that_names_it() {
     let mut told = Told::default();
     for (minutes, warnings) in [(0, 1), (1, 1), (30, 2)] {
         world.clock.advance(Duration::from_secs(60 * minutes));
-        Box::pin(told.tell_pods(&world.context)).await.unwrap();
+        Box::pin(told.tell_pods(&Scope::All, &world.context)).await.unwrap();
         assert_eq!(world.api.warnings().len(), warnings);
     }
     let [pod, reason, note] = world.api.warnings().remove(0);
@@ -346,10 +346,10 @@ async fn a_pod_without_a_grant_gets_an_event_that_names_it() {
     assert!(note.starts_with("service account web has no grant"), "{note}");
 
     world.grant(Some("read")).await;
-    Box::pin(told.tell_pods(&world.context)).await.unwrap();
+    Box::pin(told.tell_pods(&Scope::All, &world.context)).await.unwrap();
     assert_eq!(world.api.event_reasons().last().unwrap(), "Granted");
     assert_eq!(world.api.get(&path).unwrap()["metadata"]["labels"], json!({}));
     world.api.take_writes();
-    Box::pin(told.tell_pods(&world.context)).await.unwrap();
+    Box::pin(told.tell_pods(&Scope::All, &world.context)).await.unwrap();
     assert_eq!(world.api.take_writes(), [""; 0]);
 }

@@ -23,6 +23,7 @@ struct State {
     /// By path without the query.
     objects: BTreeMap<String, Value>,
     writes: Vec<String>,
+    reads: usize,
     events: Vec<Value>,
     version: u64,
     /// Writes to paths that contain the first text are refused with the second.
@@ -97,6 +98,11 @@ impl FakeApi {
         std::mem::take(&mut self.state.lock().writes)
     }
 
+    /// The number of reads since the last call.
+    pub(crate) fn take_reads(&self) -> usize {
+        std::mem::take(&mut self.state.lock().reads)
+    }
+
     /// The reasons of all Events so far.
     pub(crate) fn event_reasons(&self) -> Vec<String> {
         let state = self.state.lock();
@@ -160,6 +166,7 @@ impl State {
             }
             self.writes.push(format!("{method} {path}"));
         }
+        self.reads += usize::from(*method == Method::GET);
         match method.as_str() {
             "GET" => match self.objects.get(path) {
                 Some(object) => (StatusCode::OK, object.clone()),

@@ -41,7 +41,6 @@ impl World {
 #[tokio::test]
 async fn a_replaced_table_names_its_backup_until_the_loss_is_accepted() {
     let world = after_a_loss(None).await;
-    // The answer to CreateTable gets lost.
     world.api.refuse(Some(("/status", "quota")));
     world.troubled_pass().await;
     assert!(world.database.table("orders").is_none(), "the loss has to be recorded first");

@@ -26,6 +26,7 @@ mod hibernation;
 mod issuers;
 mod leaders;
 mod losses;
+mod pacing;
 mod platforms;
 mod refusals;
 mod replacements;

@@ -66,6 +66,33 @@ fn the_chart_renders_what_its_values_say() {
     assert!(!text.contains("webhook"), "{text}");
 }
 
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn a_confined_operator_has_no_access_to_other_namespaces() {
+    let objects = rendered(&[r#"watchNamespaces=["shop", "blog"]"#]).unwrap();
+    let find = |kind: &str, name: &str| {
+        let is_it = |it: &&Value| it["kind"] == kind && it["metadata"]["name"] == name;
+        Vec::from_iter(objects.iter().filter(is_it))
+    };
+    let rules = find("ClusterRole", "stator-operator")[0]["rules"].as_array().unwrap();
+    let resources = rules.iter().filter_map(|rule| rule["resources"].as_array()).flatten();
+    let of_cluster = [
+        "storageclasses",
+        "persistentvolumes",
+        "nodes",
+        "namespaces",
+        "mutatingwebhookconfigurations",
+    ];
+    assert_eq!(Vec::from_iter(resources), of_cluster);
+    for kind in ["Role", "RoleBinding"] {
+        let found = find(kind, "stator-operator-manager").into_iter();
+        assert_eq!(Vec::from_iter(found.map(|it| &it["metadata"]["namespace"])), ["shop", "blog"]);
+    }
+    let pod = &find("Deployment", "stator-operator")[0]["spec"]["template"]["spec"];
+    let variable = json!({"name": "STATOR_WATCH_NAMESPACES", "value": "shop,blog"});
+    assert!(pod["containers"][0]["env"].as_array().unwrap().contains(&variable));
+}
+
 /// The settings that the chart gives to the operator in its ConfigMap.
 fn defaults(settings: &[&str]) -> Value {
     let objects = rendered(settings).unwrap();

@@ -14,7 +14,7 @@ use kube::{Api, Resource as _, ResourceExt as _, api::ListParams};
 
 use crate::{
     children::identity::{Identity, LACKS_GRANT_LABEL},
-    controller::Context,
+    controller::{Context, Scope},
     observe,
     plan::{EventDraft, access::pods::Grantors},
 };
@@ -34,8 +34,8 @@ impl Told {
     /// # Errors
     ///
     /// The last error of the API server. After an error in one namespace, the others still get their Events.
-    pub async fn tell_pods(&mut self, context: &Context) -> kube::Result<()> {
-        let api: Api<Pod> = Api::all(context.kubernetes.client());
+    pub async fn tell_pods(&mut self, scope: &Scope, context: &Context) -> kube::Result<()> {
+        let api: Api<Pod> = scope.api(context.kubernetes.client());
         // From the API server's cache.
         let marked = ListParams::default().labels(&format!("{LACKS_GRANT_LABEL}=true")).match_any();
         let pods = api.list(&marked).await?.items;
@@ -89,10 +89,10 @@ impl Told {
 }
 
 /// Looks for such pods until it is dropped.
-pub(super) async fn follow(context: &Context) {
+pub(super) async fn follow(scope: &Scope, context: &Context) {
     let mut told = Told::default();
     loop {
-        if let Err(error) = Box::pin(told.tell_pods(context)).await {
+        if let Err(error) = Box::pin(told.tell_pods(scope, context)).await {
             tracing::warn!(%error, "cannot tell pods which grants they lack");
         }
         tokio::time::sleep(PERIOD).await;

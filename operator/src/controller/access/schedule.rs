@@ -8,8 +8,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use kube::{
-    Api,
-    api::{ApiResource, DynamicObject},
+    api::ApiResource,
     runtime::watcher::{Event, watcher},
 };
 use parking_lot::Mutex;
@@ -19,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::{discovery::installed, pods, reconcile_access};
 use crate::{
     client::watch_config,
-    controller::{CONCURRENCY, Context, ReconcileError},
+    controller::{Context, ReconcileError, Scope, lanes::PER_LANE},
     crd::{
         Migration, StorageCluster, Table, Trigger,
         access::{AccessKey, Policy, Role},
@@ -34,7 +33,8 @@ const TICK: Duration = Duration::from_millis(500);
 /// When each namespace is due.
 type Due = Mutex<BTreeMap<String, Instant>>;
 
-pub(in crate::controller) fn start(context: &Arc<Context>, tasks: &TaskOwner) {
+pub(in crate::controller) fn start(context: &Arc<Context>, scopes: &[Scope], tasks: &TaskOwner) {
+    let scopes = scopes.to_vec();
     let (context, token) = (Arc::clone(context), tasks.token());
     tasks.spawn("access", async move {
         let due = Due::default();
@@ -48,20 +48,22 @@ pub(in crate::controller) fn start(context: &Arc<Context>, tasks: &TaskOwner) {
             ApiResource::erase::<Migration>(&()),
         ];
         let mut loops = FuturesUnordered::new();
-        for kind in kinds {
-            loops.push(watch(kind, &due, &context).boxed());
+        for scope in &scopes {
+            for kind in &kinds {
+                loops.push(watch(kind, scope, &due, &context).boxed());
+            }
+            loops.push(pods::follow(scope, &context).boxed());
         }
         loops.push(work(&due, &context).boxed());
-        loops.push(pods::follow(&context).boxed());
         token.run_until_cancelled(loops.next()).await;
     });
 }
 
 /// The resync covers a deletion that falls between two watches.
-async fn watch(kind: ApiResource, due: &Due, context: &Context) {
+async fn watch(kind: &ApiResource, scope: &Scope, due: &Due, context: &Context) {
     loop {
         if installed(context).await.is_ok_and(|plurals| plurals.contains(&kind.plural)) {
-            let api: Api<DynamicObject> = Api::all_with(context.kubernetes.client(), &kind);
+            let api = scope.dynamic_api(context.kubernetes.client(), kind);
             let mut events = watcher(api, watch_config()).boxed();
             while let Some(Ok(event)) = events.next().await {
                 let (Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) =
@@ -93,7 +95,7 @@ async fn work(due: &Due, context: &Context) {
             Some(namespace) = running.next() => drop(busy.remove(&namespace)),
             () = sleep(TICK) => (),
         }
-        while running.len() < usize::from(CONCURRENCY) {
+        while running.len() < PER_LANE {
             let mut times = due.lock();
             let ready = times
                 .iter()

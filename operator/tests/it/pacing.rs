@@ -1,0 +1,117 @@
+//! What the operator spares the API server and the clusters: reads at rest, retries, and restarts at the same time.
+
+use std::time::Duration;
+
+use kube::runtime::controller::Action;
+use serde_json::{from_value, json};
+use stator_operator::controller::table::reconcile_watched_table;
+
+use crate::{
+    fake_database::Weather,
+    world::{DAX, SETS, STORAGE, TABLE, World},
+};
+
+impl World {
+    async fn resync_table(&self) -> Action {
+        let seen = from_value(self.api.get(TABLE).unwrap()).unwrap();
+        Box::pin(reconcile_watched_table(&seen, None, &self.context)).await.unwrap()
+    }
+
+    fn cache_image(&self) -> String {
+        let set = self.api.get(&format!("{SETS}default-dax")).unwrap();
+        set["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap().to_owned()
+    }
+
+    /// Starts an operator with new images, which takes the first step of the storage cluster's update.
+    async fn begin_upgrade(&mut self) {
+        self.context.defaults.storage_node_image = "storage:new".to_owned();
+        self.passes(2).await;
+        assert_eq!(self.ready(STORAGE).0, "RollingUpdate");
+        self.context.defaults.dax_proxy_image = "cache:new".to_owned();
+    }
+}
+
+#[tokio::test]
+async fn a_table_at_rest_is_checked_without_the_api_server() {
+    let world = World::new();
+    world.bring_up().await;
+    world.api.change(TABLE, json!({"spec": {"deletionProtectionEnabled": true}}));
+    world.passes(2).await;
+    world.api.take_reads();
+    world.resync_table().await;
+    assert_eq!(world.api.take_reads(), 0);
+
+    world.database.change_table("orders", |table| table.deletion_protection_enabled = false);
+    world.resync_table().await;
+    assert!(world.database.table("orders").unwrap().deletion_protection_enabled);
+    assert_ne!(world.api.take_reads(), 0, "a write follows fresh reads");
+
+    world.resync_table().await;
+    let policy = json!({"dynamodb.services.k8s.aws/deletion-policy": "delete"});
+    world.api.put("/api/v1/namespaces/shop", json!({"metadata": {"annotations": policy}}));
+    world.clock.advance(Duration::from_secs(30));
+    world.resync_table().await;
+    assert!(world.api.get(TABLE).unwrap()["metadata"]["finalizers"].is_array());
+}
+
+#[tokio::test]
+async fn a_table_that_keeps_failing_is_checked_less_and_less_often() {
+    let world = World::new();
+    world.bring_up().await;
+    world.database.set_weather(Weather::Away);
+    world.resync_table().await;
+    world.a_minute_passes();
+    world.resync_table().await;
+    world.check(TABLE, "StorageUnreachable", true);
+    assert_eq!(world.resync_table().await, Action::requeue(Duration::from_secs(5)));
+    world.clock.advance(Duration::from_secs(600));
+    assert_eq!(world.resync_table().await, Action::requeue(Duration::from_secs(30)));
+}
+
+#[tokio::test]
+async fn an_upgrade_rolls_the_cache_after_the_storage_cluster() {
+    let mut world = World::new();
+    world.bring_up().await;
+    world.begin_upgrade().await;
+    world.pass().await;
+    world.check(DAX, "WaitingForUpgrade", false);
+    assert_ne!(world.cache_image(), "cache:new");
+    world.passes(12).await;
+    assert_eq!([world.ready(STORAGE).0, world.ready(DAX).0], ["Synced", "Synced"]);
+    assert_eq!(world.cache_image(), "cache:new");
+}
+
+#[tokio::test]
+async fn a_storage_cluster_waits_for_its_turn_unless_its_spec_has_changed() {
+    let mut world = World::new();
+    world.bring_up().await;
+    world.context.defaults.dax_proxy_image = "cache:new".to_owned();
+    world.context.defaults.storage_node_image = "storage:new".to_owned();
+    world.pass().await;
+    world.kubernetes_catches_up();
+    world.api.change(&format!("{SETS}default-dax"), json!({"status": {"updatedReplicas": 0}}));
+    world.api.take_writes();
+    world.pass().await;
+    world.check(STORAGE, "WaitingForUpgrade", false);
+    assert!(world.deleted().is_empty());
+
+    world.api.change(STORAGE, json!({"spec": {"image": "storage:new"}}));
+    world.pass().await;
+    world.check(STORAGE, "RollingUpdate", false);
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_stuck_does_not_hold_up_the_upgrade_for_good() {
+    let mut world = World::new();
+    world.bring_up().await;
+    world.begin_upgrade().await;
+    world.database.change(|cluster| cluster.groups[0].behind.push("default-storage-b-0".into()));
+    world.passes(2).await;
+    world.check(DAX, "WaitingForUpgrade", false);
+    for _ in 0..21 {
+        world.clock.advance(Duration::from_secs(30));
+        world.pass().await;
+    }
+    world.check(STORAGE, "ProgressDeadlineExceeded", true);
+    assert_eq!(world.cache_image(), "cache:new");
+}
