@@ -169,6 +169,27 @@ spec:
                   and for the memory that fits `memory`.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              service:
+                description: The Service of the cache. Its NetworkPolicy still admits only the pods of this namespace.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Service, such as those that make a load balancer internal.
+                    type: object
+                  trafficDistribution:
+                    description: '`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node.'
+                    enum:
+                    - PreferClose
+                    type: string
+                  type:
+                    description: 'Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`.'
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
               tls:
                 default: {}
                 description: |-
@@ -273,6 +294,8 @@ spec:
                   rule: self == oldSelf
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the cache cluster.
             properties:
               conditions:
@@ -372,4 +395,7 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
       status: {}

@@ -869,6 +869,8 @@ spec:
             - replicationGroup
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the global table.
             properties:
               ackResourceMetadata:

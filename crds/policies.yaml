@@ -63,6 +63,8 @@ spec:
             - policyDocument
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state in IAM.
             properties:
               accessKeyID:

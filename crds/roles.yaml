@@ -108,6 +108,8 @@ spec:
             - message: exactly one of assumeRolePolicyDocument and stator.serviceAccounts must be given
               rule: has(self.assumeRolePolicyDocument) != (has(self.stator) && has(self.stator.serviceAccounts))
           status:
+            default:
+              observedGeneration: -1
             description: Observed state in IAM.
             properties:
               accessKeyID:

@@ -167,6 +167,8 @@ spec:
             - schedule
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the schedule.
             properties:
               backups:

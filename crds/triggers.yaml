@@ -492,6 +492,8 @@ spec:
               message: 'functionResponseTypes: needs target.http'
               rule: '!has(self.functionResponseTypes) || self.functionResponseTypes.size() == 0 || has(self.target.http)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the trigger.
             properties:
               blocked:

@@ -109,6 +109,9 @@ monitoring:
     # The namespace of the ConfigMaps. Default: that of the release.
     namespace: ""
 
+# Create the clusters `default` for the first Table of a namespace. With `false`, a Table waits for your own StorageCluster.
+createDefaultClusters: true
+
 # The spec of the StorageCluster `default`, which the operator creates in a namespace when the first Table is applied there.
 # The operator uses it only then: to change the cluster later, edit the object. Fields: kubectl explain storagecluster.spec
 storageCluster:

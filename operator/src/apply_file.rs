@@ -220,6 +220,7 @@ async fn apply_table(
             defaults: StorageClusterSpec::default(),
             service: state,
             restore: None,
+            creates_default: true,
             loss: None,
             is_strict: false,
             global: None,

@@ -14,9 +14,11 @@ pub mod storage;
 pub mod table;
 pub mod worker;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 
-use crate::{defaults::Defaults, diff, names::FIELD_MANAGER};
+use crate::{crd::storage_cluster::ClientService, defaults::Defaults, diff, names::FIELD_MANAGER};
 
 /// The label with the program that has created an object.
 pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -78,6 +80,18 @@ impl Child {
         }
     }
 
+    /// Adds annotations. The hash then covers them, so that the removal of one is noticed.
+    fn annotated(mut self, more: &BTreeMap<String, String>) -> Self {
+        let hash = diff::hash(&json!([self.body, more]));
+        if let Some(annotations) =
+            self.body.pointer_mut("/metadata/annotations").filter(|_| !more.is_empty())
+        {
+            *annotations = json!(more);
+            extend(annotations, json!({diff::APPLIED_HASH: hash}));
+        }
+        self
+    }
+
     pub(crate) fn wanted_if(self, is_wanted: bool) -> Self {
         Self { is_wanted, ..self }
     }
@@ -118,6 +132,16 @@ pub(crate) fn labels(component: &str, own: &[(&str, &str)]) -> Map<String, Value
 /// The owner reference with which Kubernetes deletes a child together with `object`.
 pub(crate) fn owner<K: kube::Resource<DynamicType = ()>>(object: &K) -> Option<Value> {
     object.controller_owner_ref(&()).and_then(|reference| serde_json::to_value(reference).ok())
+}
+
+/// The content of the Service that clients use.
+fn client_service_content(settings: &ClientService, selector: &Value, ports: &Value) -> Value {
+    let service_type = settings.service_type.as_deref().unwrap_or("ClusterIP");
+    let mut spec = json!({"type": service_type, "selector": selector, "ports": ports});
+    if let Some(distribution) = &settings.traffic_distribution {
+        extend(&mut spec, json!({"trafficDistribution": distribution}));
+    }
+    json!({"spec": spec})
 }
 
 /// The user and group `nonroot` of common base images.

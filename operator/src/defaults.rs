@@ -36,6 +36,8 @@ pub struct Defaults {
     pub cluster_domain: String,
     /// Settings for the pods of all clusters.
     pub pods: PodDefaults,
+    /// Whether the first Table of a namespace creates the clusters `default`.
+    pub create_default_clusters: bool,
     /// The spec of the StorageCluster `default`.
     pub storage_cluster: StorageClusterSpec,
     /// The DaxCluster `default`.
@@ -111,6 +113,7 @@ impl Default for Defaults {
             )]),
             cluster_domain: "cluster.local".to_owned(),
             pods: PodDefaults::default(),
+            create_default_clusters: true,
             storage_cluster: StorageClusterSpec::default(),
             dax_cluster: DefaultDaxCluster::default(),
         }

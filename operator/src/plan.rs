@@ -37,6 +37,7 @@ pub mod table_rules;
 pub mod table_scaling;
 pub mod timetable;
 pub mod tls;
+pub mod typos;
 pub mod volume_growth;
 pub mod volumes;
 pub mod worker;

@@ -35,7 +35,7 @@ use tracing::warn;
 use self::certificate::Authority;
 use crate::{
     apply::Kubernetes,
-    children::sidecar::{Injection, inject},
+    children::sidecar::{Injection, inject, likely_mistake},
     controller::ReconcileError,
     defaults::Defaults,
     metrics::{AdmissionLabels, Metrics},
@@ -169,7 +169,8 @@ impl Webhook {
         let lookups = lookups::look_up(pod, namespace, &self.kubernetes, &self.defaults).await;
         // The pod is admitted all the same: its Table may be further down in the same file.
         let missing_grant = lookups.as_ref().ok().and_then(|found| found.missing_grant.clone());
-        allowed.warnings = missing_grant.map(|note| vec![note]);
+        let warnings = Vec::from_iter(missing_grant.into_iter().chain(likely_mistake(pod)));
+        allowed.warnings = Some(warnings).filter(|warnings| !warnings.is_empty());
         match lookups.map_or_else(Injection::Refused, |lookups| {
             inject(pod, namespace, &self.defaults, &lookups)
         }) {

@@ -30,6 +30,9 @@ data:
     {{- if or (values $pods | compact) (hasKey $pods "ipv6") }}
     pods: {{ toJson $pods }}
     {{- end }}
+    {{- if eq (toString .Values.createDefaultClusters) "false" }}
+    createDefaultClusters: false
+    {{- end }}
     storageCluster: {{ $storageCluster | toJson }}
     daxCluster:
       enabled: {{ .Values.daxCluster.enabled }}

@@ -252,6 +252,9 @@ rules:
   - apiGroups: [stator.dev]
     resources: [tables, globaltables, backups, scheduledbackups, storageclusters, daxclusters, triggers, migrations, restgateways]
     verbs: [create, delete, deletecollection, patch, update]
+  - apiGroups: [stator.dev]
+    resources: [daxclusters/scale]
+    verbs: [get, patch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

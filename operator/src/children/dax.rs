@@ -8,7 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::{
     CONFIG_MAP, Child, LEASE, NETWORK_POLICY, POD_DISRUPTION_BUDGET, ROLE, ROLE_BINDING, SERVICE,
-    SERVICE_ACCOUNT, STATEFUL_SET, extend, labels, owner, pod_template::PodTemplate,
+    SERVICE_ACCOUNT, STATEFUL_SET, client_service_content, extend, labels, owner,
+    pod_template::PodTemplate,
 };
 use crate::{
     crd::DaxCluster,
@@ -105,12 +106,10 @@ impl<'a> Builder<'a> {
     }
 
     fn client_service(&self) -> Child {
-        let ports = [service_port("dax", DAX_PORT), service_port("dax-tls", DAX_TLS_PORT)];
-        self.child(
-            SERVICE,
-            self.names.service(),
-            json!({"spec": {"type": "ClusterIP", "selector": self.selector(), "ports": ports}}),
-        )
+        let settings = self.cluster.spec.service.clone().unwrap_or_default();
+        let ports = json!([service_port("dax", DAX_PORT), service_port("dax-tls", DAX_TLS_PORT)]);
+        let content = client_service_content(&settings, &self.selector(), &ports);
+        self.child(SERVICE, self.names.service(), content).annotated(&settings.annotations)
     }
 
     fn disruption_budget(&self) -> Child {

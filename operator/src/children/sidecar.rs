@@ -3,6 +3,8 @@
 //! The operator writes only names into the pod, since a pod may be created before its
 //! DaxCluster. The cluster's settings reach the sidecar by a ConfigMap, which the kubelet reads at each start of the container.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use serde_json::{Value, json};
 
@@ -23,6 +25,13 @@ pub const SIDECAR_ANNOTATION: &str = "stator.dev/dax-sidecar";
 pub const CREDENTIALS_ANNOTATION: &str = "stator.dev/dax-sidecar-credentials";
 /// The size of the cache, as a quantity. Default: [`MEMORY_DEFAULT`].
 pub const MEMORY_ANNOTATION: &str = "stator.dev/dax-sidecar-memory";
+/// The annotations that set the container's resources, each with the place of its quantity there.
+const RESOURCE_ANNOTATIONS: [(&str, &str, &str); 4] = [
+    ("stator.dev/dax-sidecar-cpu-request", "requests", "cpu"),
+    ("stator.dev/dax-sidecar-cpu-limit", "limits", "cpu"),
+    ("stator.dev/dax-sidecar-memory-request", "requests", "memory"),
+    ("stator.dev/dax-sidecar-memory-limit", "limits", "memory"),
+];
 /// Names a Secret with a `ca.crt`. The sidecar then connects under TLS and verifies the DaxCluster against it.
 pub const CA_ANNOTATION: &str = "stator.dev/dax-sidecar-ca";
 
@@ -151,6 +160,8 @@ struct Request<'a> {
     /// Secret with the authority that the sidecar verifies the cluster against.
     authority: Option<&'a str>,
     memory_bytes: i128,
+    /// The container's requests and limits.
+    resources: Value,
 }
 
 impl<'a> Request<'a> {
@@ -173,14 +184,14 @@ impl<'a> Request<'a> {
                 )
             })?;
         let cluster = DaxNames { cluster: cluster.to_owned(), namespace: namespace.to_owned() };
-        Ok(Self { cluster, credentials, authority, memory_bytes })
+        let resources = resources(pod, memory_bytes)?;
+        Ok(Self { cluster, credentials, authority, memory_bytes, resources })
     }
 
     /// The sidecar and its volumes.
     fn container(&self, defaults: &Defaults) -> (Value, Vec<Value>) {
         let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": self.credentials, "key": name}}});
         let live = json!({"path": "/livez", "port": OPS_PORT});
-        let mebibytes = (self.memory_bytes >> 20) * 5 / 4 + 32;
         let mut mounts = vec![json!({"name": DATA_VOLUME, "mountPath": "/data"})];
         let mut volumes = vec![json!({"name": DATA_VOLUME, "emptyDir": {}})];
         let mut args = vec![
@@ -215,11 +226,38 @@ impl<'a> Request<'a> {
             "startupProbe": {"httpGet": live, "periodSeconds": 1, "failureThreshold": 90, "timeoutSeconds": 2},
             "livenessProbe": {"httpGet": live, "periodSeconds": 10, "failureThreshold": 6, "timeoutSeconds": 5},
             "securityContext": security_context(defaults),
-            "resources": {"requests": {"cpu": "10m", "memory": format!("{mebibytes}Mi")}},
+            "resources": self.resources,
             "volumeMounts": mounts,
         });
         (container, volumes)
     }
+}
+
+/// The requests that fit a cache of `cache_bytes`, changed by the pod's annotations.
+fn resources(pod: &Pod, cache_bytes: i128) -> Result<Value, String> {
+    let mebibytes = (cache_bytes >> 20) * 5 / 4 + 32;
+    let requests =
+        BTreeMap::from([("cpu", "10m".to_owned()), ("memory", format!("{mebibytes}Mi"))]);
+    let mut resources = BTreeMap::from([("requests", requests)]);
+    for (name, part, resource) in RESOURCE_ANNOTATIONS {
+        let Some(text) = annotation(pod, name) else { continue };
+        let amount = quantity(text)
+            .ok_or_else(|| format!("{name}: {text:?} is not a quantity, such as 100m or 256Mi"))?;
+        let request = resources.get("requests").and_then(|requests| requests.get(resource));
+        if let Some(request) = request.filter(|it| part == "limits" && quantity(it) > Some(amount))
+        {
+            return Err(format!("{name}: {text} is less than the sidecar's request of {request}"));
+        }
+        resources.entry(part).or_default().insert(resource, text.to_owned());
+    }
+    Ok(json!(resources))
+}
+
+/// A warning for the habit from other injectors: `true` would name a DaxCluster.
+pub fn likely_mistake(pod: &Pod) -> Option<String> {
+    (annotation(pod, SIDECAR_ANNOTATION) == Some("true")).then(|| {
+        format!("{SIDECAR_ANNOTATION}: the value is the name of a DaxCluster, such as default; this pod waits for one named true")
+    })
 }
 
 /// Complete in itself: the pod's own security context is made for the application's containers.

@@ -7,8 +7,9 @@ use stator_admin_api::REPLICATION_PORT;
 
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
-    TERMINATION_MESSAGES, backup_store, container_security_context, extend, labels, owner,
-    pod_security_context, pod_template::PodTemplate, probes, security, with_requests,
+    TERMINATION_MESSAGES, backup_store, client_service_content, container_security_context, extend,
+    labels, owner, pod_security_context, pod_template::PodTemplate, probes, security,
+    with_requests,
 };
 use crate::{
     crd::{StorageCluster, storage_cluster::Rack},
@@ -146,15 +147,11 @@ impl<'a> Builder<'a> {
     }
 
     fn client_service(&self) -> Child {
-        self.child(
-            SERVICE,
-            self.names.service(),
-            json!({"spec": {
-                "type": "ClusterIP",
-                "selector": self.selector(),
-                "ports": [{"name": "api", "port": API_PORT, "targetPort": "api", "protocol": "TCP"}],
-            }}),
-        )
+        let settings = self.cluster.spec.service.clone().unwrap_or_default();
+        let ports =
+            json!([{"name": "api", "port": API_PORT, "targetPort": "api", "protocol": "TCP"}]);
+        let content = client_service_content(&settings, &self.selector(), &ports);
+        self.child(SERVICE, self.names.service(), content).annotated(&settings.annotations)
     }
 
     fn replication_service(&self) -> Child {

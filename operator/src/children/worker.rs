@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Child, NETWORK_POLICY, SERVICE, SERVICE_ACCOUNT, TERMINATION_MESSAGES,
+    Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, SERVICE_ACCOUNT, TERMINATION_MESSAGES,
     container_security_context, extend, identity, labels, pod_security_context,
     pod_template::PodTemplate, probes, with_requests,
 };
@@ -135,6 +135,9 @@ pub fn children(
         child(NETWORK_POLICY, policy).wanted_if(defaults.network_policies),
     ];
     all.extend(is_gateway.then(|| child(SERVICE, service)));
+    // A broken pod must not block the drain of its kube node.
+    let budget = json!({"spec": {"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": selector}});
+    all.extend(is_gateway.then(|| child(POD_DISRUPTION_BUDGET, budget)));
     all.push(child(DEPLOYMENT, deployment));
     all
 }

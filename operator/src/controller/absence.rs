@@ -47,7 +47,7 @@ pub(super) async fn default_dax(
     namespace: &str,
     context: &Context,
 ) -> Result<Option<Absence>, ReconcileError> {
-    if !context.defaults.dax_cluster.enabled {
+    if !(context.defaults.create_default_clusters && context.defaults.dax_cluster.enabled) {
         return Ok(None);
     }
     let api: Api<DaxCluster> = context.kubernetes.namespaced(namespace);

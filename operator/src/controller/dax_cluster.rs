@@ -5,10 +5,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use k8s_openapi::api::{apps::v1::StatefulSet, coordination::v1::Lease};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
+use serde_json::json;
 
 use super::{
     Context, ReconcileError, is_paused, live_cluster, readable,
-    report::{Reported as _, report, report_failure, report_pause},
+    report::{Reported as _, report, report_failure, report_pause, report_typos},
     secrets, tls,
 };
 use crate::{
@@ -60,6 +61,7 @@ pub async fn reconcile_dax_cluster(
         report_pause(&cluster, context).await?;
         return Ok(context.again(None));
     }
+    report_typos(&cluster, &json!(cluster.spec), context).await;
     let result = converge(&cluster, context).await;
     if let Err(error) = &result {
         report_failure(&cluster, last_status(&cluster), error, context).await;

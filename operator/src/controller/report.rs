@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use k8s_openapi::NamespaceResourceScope;
 use kube::{Resource, core::object::HasStatus};
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 
 use super::{Context, ReconcileError};
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
         table::TableStatus,
         trigger::TriggerStatus,
     },
-    plan::{EventDraft, Health, pause_event, paused},
+    plan::{EventDraft, Health, pause_event, paused, typos},
 };
 
 /// A kind whose status this operator writes.
@@ -160,6 +161,16 @@ fn prepare<K: Reported>(
     let generation = object.meta().generation;
     *status.conditions_mut() = condition::merge(before, conditions, generation, context.now());
     (status, events)
+}
+
+/// Warns of typos in the `spec` of a cluster, once for each generation.
+pub(super) async fn report_typos<K: Reported>(object: &K, spec: &Value, context: &Context) {
+    let seen = object.status().cloned().and_then(|mut status| *status.generation_mut());
+    if seen != object.meta().generation
+        && let Some(event) = typos::warning(spec)
+    {
+        context.kubernetes.publish(&object.object_ref(&()), &event).await;
+    }
 }
 
 /// Reports why a reconcile failed. `status` is the last one: whatever runs goes on running.

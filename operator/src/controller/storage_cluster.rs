@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
+use serde_json::json;
 
 use super::{
     Context, ReconcileError, absence,
@@ -15,7 +16,7 @@ use super::{
     placement::unless_forbidden,
     readable,
     replacement::replace,
-    report::{Reported as _, report, report_failure, report_pause},
+    report::{Reported as _, report, report_failure, report_pause, report_typos},
     resize::{outsiders, resize, standing},
     secrets, tls,
     volume_growth::grow_volumes,
@@ -75,6 +76,7 @@ pub async fn reconcile_storage_cluster(
         report_pause(&cluster, context).await?;
         return Ok(context.again(None));
     }
+    report_typos(&cluster, &json!(cluster.spec), context).await;
     let result = Box::pin(converge(&cluster, context)).await;
     if let Err(error) = &result {
         let status = cluster.status.clone().unwrap_or_default();

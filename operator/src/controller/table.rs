@@ -213,6 +213,7 @@ async fn observe(
         older_sibling,
         default_dax: default_dax.clone(),
         defaults: context.defaults.storage_cluster.clone(),
+        creates_default: context.defaults.create_default_clusters,
         service: ServiceState::Unknown,
         restore: None,
         loss: None,

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::condition::{Condition, Progress, any_object};
 use super::security::{Audit, ClientTls};
-use super::storage_cluster::{Volume, pod_labels};
+use super::storage_cluster::{ClientService, Volume, pod_labels};
 
 /// Desired state of a cache cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,6 +20,7 @@ use super::storage_cluster::{Volume, pod_labels};
     namespaced,
     status = "DaxClusterStatus",
     derive = "PartialEq",
+    scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"),
     doc = "A DAX-compatible cache in front of a storage cluster or of any other DynamoDB endpoint.",
     category = "stator",
     annotation("helm.sh/resource-policy", "keep"),
@@ -76,6 +77,9 @@ pub struct DaxClusterSpec {
     /// `NAME-dax-tls`.
     #[serde(default)]
     pub tls: ClientTls,
+    /// The Service of the cache. Its NetworkPolicy still admits only the pods of this namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<ClientService>,
     /// The audit log. Absent: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("!has(self.destination) || self.destination == 'stdout'").message("destination: a cache has no store"))]
@@ -192,6 +196,7 @@ impl Default for DaxClusterSpec {
             coherent: false,
             upstream: None,
             tls: ClientTls::default(),
+            service: None,
             audit: None,
             volume: default_volume(),
             image: None,

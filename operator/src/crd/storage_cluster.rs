@@ -168,6 +168,9 @@ pub struct StorageClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["lenient", "strict"]))]
     pub reconciliation: Option<String>,
+    /// The Service of the DynamoDB API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<ClientService>,
     /// How other Regions reach the replication port, which requires mutual TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationService>,
@@ -188,6 +191,23 @@ impl StorageClusterSpec {
     pub fn is_strict(&self) -> bool {
         self.reconciliation.as_deref() == Some("strict")
     }
+}
+
+/// The Service that clients use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClientService {
+    /// Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["ClusterIP", "NodePort", "LoadBalancer"]))]
+    pub service_type: Option<String>,
+    /// Annotations of the Service, such as those that make a load balancer internal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// `PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["PreferClose"]))]
+    pub traffic_distribution: Option<String>,
 }
 
 /// The Service `NAME-replication`.
@@ -403,6 +423,7 @@ impl Default for StorageClusterSpec {
             encryption: None,
             restore: None,
             reconciliation: None,
+            service: None,
         }
     }
 }

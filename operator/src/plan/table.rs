@@ -67,6 +67,8 @@ pub struct TableObservation {
     pub default_dax: Option<Absence>,
     /// The spec for a StorageCluster `default` that the operator creates.
     pub defaults: StorageClusterSpec,
+    /// Whether the operator may create that cluster.
+    pub creates_default: bool,
     /// What the database says about the table.
     pub service: ServiceState,
     /// Set when the manifest has `spec.stator.restore`.
@@ -340,7 +342,7 @@ fn without_cluster(observed: &TableObservation, absence: &Absence) -> TablePlan 
             TablePlan::new(TableStep::Report, health).again(rest)
         }
         Verdict::Ask(message) => not_found(message),
-        Verdict::Make if cluster == DEFAULT_STORAGE_CLUSTER => {
+        Verdict::Make if cluster == DEFAULT_STORAGE_CLUSTER && observed.creates_default => {
             let health = waiting(format!("StorageCluster {cluster} is being created"));
             TablePlan::new(TableStep::MakeDefaultStorageCluster, health).again(SOON)
         }

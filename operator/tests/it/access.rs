@@ -353,3 +353,18 @@ async fn a_pod_without_a_grant_gets_an_event_that_names_it() {
     Box::pin(told.tell_pods(&Scope::All, &world.context)).await.unwrap();
     assert_eq!(world.api.take_writes(), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_sidecar_gets_the_resources_of_its_annotations_and_true_gets_a_warning() {
+    let world = world().await;
+    let annotations = json!({
+        "stator.dev/dax-sidecar": "true",
+        "stator.dev/dax-sidecar-cpu-limit": "1", "stator.dev/dax-sidecar-memory-limit": "256Mi",
+    });
+    let answer = admission(&world, annotations).await;
+    assert!(answer["warnings"][0].as_str().unwrap().contains("name of a DaxCluster"), "{answer}");
+    let patch: Vec<u8> = from_value(answer["patch"].clone()).unwrap();
+    let patch: Value = serde_json::from_slice(&patch).unwrap();
+    let resources = json!({"requests": {"cpu": "10m", "memory": "112Mi"}, "limits": {"cpu": "1", "memory": "256Mi"}});
+    assert_eq!(patch[0]["value"][0]["resources"], resources);
+}

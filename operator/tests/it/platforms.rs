@@ -8,7 +8,7 @@ use stator_operator::{
     names::{DISPOSABLE_VOLUMES_ANNOTATION, HIBERNATION_ANNOTATION},
 };
 
-use crate::world::{DAX, PODS, SECRETS, SETS, STORAGE, World};
+use crate::world::{DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World};
 
 const RACK_A: &str = "default-storage-a";
 const CACHE: &str = "default-dax";
@@ -200,4 +200,55 @@ async fn the_default_cluster_requests_what_a_warm_node_uses_unless_it_shares_one
         let variable = json!({"name": "STATOR_CPU_REQUEST_MILLIS", "valueFrom": source});
         assert!(container["env"].as_array().unwrap().contains(&variable), "{container}");
     }
+}
+
+#[tokio::test]
+async fn without_default_clusters_a_table_waits_for_the_users_own() {
+    let mut world = World::new();
+    world.context.defaults.create_default_clusters = false;
+    world.apply_orders();
+    for _ in 0..3 {
+        world.pass().await;
+        world.a_minute_passes();
+    }
+    assert_eq!(world.ready(TABLE).0, "StorageClusterNotFound");
+    world.apply(STORAGE, "StorageCluster", json!({}));
+    world.passes(2).await;
+    world.database.form(&["default-storage-a-0", "default-storage-b-0", "default-storage-c-0"]);
+    world.passes(4).await;
+    assert_eq!((world.ready(TABLE).0, world.api.get(DAX)), (json!("Synced"), None));
+}
+
+#[tokio::test]
+async fn the_client_services_follow_their_specs() {
+    let world = World::new();
+    world.bring_up().await;
+    for (cluster, name) in [(STORAGE, "dynamodb"), (DAX, "dax")] {
+        let service = json!({"type": "LoadBalancer", "annotations": {"internal": "true"}, "trafficDistribution": "PreferClose"});
+        world.api.change(cluster, json!({"spec": {"service": service}}));
+        world.pass().await;
+        let path = format!("/api/v1/namespaces/shop/services/{name}");
+        let live = world.api.get(&path).unwrap();
+        assert_eq!(live["spec"]["type"], "LoadBalancer");
+        assert_eq!(live["spec"]["trafficDistribution"], "PreferClose");
+        assert_eq!(live["metadata"]["annotations"]["internal"], "true");
+
+        world.api.change(cluster, json!({"spec": {"service": {"annotations": null}}}));
+        world.api.take_writes();
+        world.pass().await;
+        assert!(world.api.take_writes().contains(&format!("PATCH {path}")));
+    }
+}
+
+#[tokio::test]
+async fn a_typo_in_a_field_without_a_schema_gets_one_warning() {
+    let world = World::new();
+    world.bring_up().await;
+    for cluster in [STORAGE, DAX] {
+        world.api.change(cluster, json!({"spec": {"resources": {"limits": {"memory": "2GB"}}}}));
+    }
+    world.passes(2).await;
+    let warnings =
+        world.api.warnings().into_iter().filter(|[_, reason, _]| reason == "InvalidField");
+    assert_eq!(warnings.count(), 2);
 }

@@ -99,6 +99,8 @@ spec:
                 type: object
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state in IAM.
             properties:
               accessKeyID:

@@ -100,6 +100,8 @@ spec:
               message: 'stator.storageCluster: a backup cannot be changed'
               rule: '(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : '''') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : '''')'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the backup.
             properties:
               ackResourceMetadata:

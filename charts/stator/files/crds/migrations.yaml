@@ -207,6 +207,8 @@ spec:
               message: 'tableName: this table holds the state of triggers and migrations'
               rule: self.tableName != 'stator-consumers'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the migration.
             properties:
               comparedItems:

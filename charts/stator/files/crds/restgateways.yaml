@@ -126,6 +126,8 @@ spec:
             - routes
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the gateway.
             properties:
               conditions:

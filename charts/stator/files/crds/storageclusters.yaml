@@ -590,6 +590,14 @@ spec:
               readLeases:
                 description: 'Serve strongly consistent reads under a leader lease. The nodes'' clocks must run at about the same speed. Absent: false.'
                 type: boolean
+              reconciliation:
+                description: |-
+                  How far the manifests of Tables are the truth. `strict`: the operator resets a setting whose field is removed, and a Table whose
+                  table has vanished waits for a decision. Absent, or `lenient`: the setting stays, and the operator creates a new table.
+                enum:
+                - lenient
+                - strict
+                type: string
               region:
                 default: us-east-1
                 description: Name of the Region in ARNs and signatures. Fixed at creation.
@@ -639,6 +647,27 @@ spec:
                     type: string
                 required:
                 - location
+                type: object
+              service:
+                description: The Service of the DynamoDB API.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the Service, such as those that make a load balancer internal.
+                    type: object
+                  trafficDistribution:
+                    description: '`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node.'
+                    enum:
+                    - PreferClose
+                    type: string
+                  type:
+                    description: 'Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`.'
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
                 type: object
               throttling:
                 description: |-
@@ -738,6 +767,8 @@ spec:
             - message: 'encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account'
               rule: '!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) || self.backup.serviceAccountName == self.encryption.serviceAccountName'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the storage cluster.
             properties:
               backupLocation:

@@ -835,6 +835,8 @@ spec:
               message: 'vectorIndexes: only with billingMode PAY_PER_REQUEST'
               rule: '!has(self.vectorIndexes) || self.vectorIndexes.size() == 0 || !has(self.provisionedThroughput)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the table.
             properties:
               ackResourceMetadata:
@@ -1114,16 +1116,42 @@ spec:
               stator:
                 description: Fields that ACK does not have.
                 properties:
+                  hasGrants:
+                    description: Whether the table has grants, or had some whose revocation does not hold yet.
+                    type: boolean
                   ignoredRestore:
                     description: A `spec.stator.restore` that came too late and had no effect.
                     type: string
                   keyName:
                     description: The key of `sseSpecification`, by the name that the operator last applied.
                     type: string
+                  lostTable:
+                    description: The table that has vanished, while the condition `DataLost` is true.
+                    properties:
+                      backupARN:
+                        description: The newest backup of a table with this name.
+                        type: string
+                      backupCreationDateTime:
+                        description: When that backup was made.
+                        format: date-time
+                        type: string
+                      noticedAt:
+                        description: When the operator noticed the loss.
+                        format: date-time
+                        type: string
+                      replaced:
+                        description: Whether the operator has put a new table in its place.
+                        type: boolean
+                      tableID:
+                        description: Its id. Set the annotation `stator.dev/accept-loss` to it to end the condition.
+                        type: string
+                    required:
+                    - noticedAt
+                    - replaced
+                    - tableID
+                    type: object
                   managedFields:
-                    description: |-
-                      The optional fields that the manifest has. The operator no longer manages a setting whose field is removed, and keeps its
-                      value.
+                    description: The optional fields that the manifest has.
                     items:
                       type: string
                     type: array
@@ -1143,6 +1171,11 @@ spec:
                         format: int64
                         type: integer
                     type: object
+                  remainingFields:
+                    description: The fields that were removed from the manifest, and whose settings still differ from their defaults.
+                    items:
+                      type: string
+                    type: array
                   replication:
                     description: The state of `spec.tableReplicas`.
                     properties:

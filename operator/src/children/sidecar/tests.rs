@@ -250,3 +250,13 @@ fn the_sidecar_uses_the_platforms_user_and_address_family() {
     let patch = format!("{:?}", inject(&pod, "shop", &defaults));
     assert!(patch.contains("--ops-listen=[::]:19091") && !patch.contains("65532"), "{patch}");
 }
+
+#[test]
+fn resources_that_kubernetes_would_refuse_are_refused_by_their_annotation() {
+    for (text, words) in [("2GB", "is not a quantity"), ("64Mi", "request of 112Mi")] {
+        let name = "stator.dev/dax-sidecar-memory-limit";
+        let pod = serde_json::from_value(json!({"metadata": {"annotations": {name: text}}}));
+        let message = resources(&pod.unwrap(), 64 << 20).unwrap_err();
+        assert!(message.starts_with(name) && message.contains(words), "{message}");
+    }
+}
