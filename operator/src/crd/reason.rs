@@ -1,6 +1,6 @@
 //! The reasons of the conditions `Ready`, `Available`, `Progressing` and `Degraded`.
 //!
-//! Alerts and scripts match on their names, so a name never changes. `docs/reference/kubernetes.md` explains them.
+//! Alerts and scripts match on their names, so a name never changes. `docs/reference/kubernetes-reasons.md` explains those that need it.
 
 use std::fmt;
 
