@@ -220,6 +220,7 @@ async fn apply_table(
             defaults: StorageClusterSpec::default(),
             service: state,
             restore: None,
+            objection: None,
             creates_default: true,
             loss: None,
             is_strict: false,
@@ -307,6 +308,10 @@ mod tests {
             _: &'a TableSpec,
         ) -> BoxFuture<'a, Result<Option<ServiceTable>, ServiceError>> {
             Box::pin(async { Ok(self.table.lock().clone()) })
+        }
+
+        fn names(&self) -> BoxFuture<'_, Result<Vec<String>, ServiceError>> {
+            unreachable!("only a storage cluster has guests")
         }
 
         fn create<'a>(

@@ -14,6 +14,7 @@ mod deletions;
 mod disruption;
 mod encryption;
 pub mod global_table;
+mod guests;
 mod lanes;
 pub mod migration;
 mod placement;
@@ -315,7 +316,8 @@ fn run<K, F>(
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         format!("{kind}/{}/{}", namespace.unwrap_or_default(), name.unwrap_or_default())
     };
-    let (lanes, reconcile, token) = (Arc::new(Lanes::new()), Arc::new(reconcile), tasks.token());
+    let (lanes, reconcile, token) =
+        (Arc::new(Lanes::new(lanes::PER_LANE)), Arc::new(reconcile), tasks.token());
     let stream = controller.graceful_shutdown_on(tasks.token().cancelled_owned()).run(
         move |object, context| {
             let metrics = context.metrics.clone();

@@ -7,6 +7,7 @@ pub mod backup_store;
 pub mod condition;
 pub mod dax_cluster;
 pub mod global_table;
+pub mod guest;
 pub mod migration;
 mod reason;
 pub mod replication;

@@ -93,6 +93,21 @@ impl StorageNames {
         )
     }
 
+    /// Returns the cluster that a guest names as `NAMESPACE/NAME`. `None` for a plain name, which means the object's own namespace.
+    pub fn of_host(reference: &str) -> Option<Self> {
+        reference.split_once('/').map(|(namespace, cluster)| Self::new(cluster, namespace))
+    }
+
+    /// Returns the cluster that an object of `namespace` means by `reference`, whether or not it may use it.
+    pub fn referenced(reference: &str, namespace: &str) -> Self {
+        Self::of_host(reference).unwrap_or_else(|| Self::new(reference, namespace))
+    }
+
+    /// `NAMESPACE/NAME`, as guests name the cluster.
+    pub fn reference(&self) -> String {
+        format!("{}/{}", self.namespace, self.cluster)
+    }
+
     /// The headless Service of the storage nodes, the PodDisruptionBudget over them, and the ConfigMap that lists them.
     pub fn storage(&self) -> String {
         format!("{}-storage", self.cluster)
@@ -170,6 +185,11 @@ impl StorageNames {
     /// ConfigMap from which pods with a role take endpoint and Region.
     pub fn client_settings(&self) -> String {
         format!("{}-client", self.cluster)
+    }
+
+    /// The same in a guest's namespace, with the CA. The name of no cluster there has a dot.
+    pub fn guest_settings(&self) -> String {
+        format!("{}.{}", self.namespace, self.client_settings())
     }
 
     /// Secret with the certificate that the API and admin ports serve, whatever its source.

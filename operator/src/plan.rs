@@ -15,6 +15,7 @@ pub mod fence;
 pub mod founding;
 pub mod global_table;
 pub mod grace;
+pub mod guests;
 pub mod hibernation;
 pub mod kube_nodes;
 pub mod memory;

@@ -66,6 +66,8 @@ pub trait TableService: Send + Sync {
         &'a self,
         spec: &'a TableSpec,
     ) -> BoxFuture<'a, Result<Option<ServiceTable>, ServiceError>>;
+    /// The names of all tables.
+    fn names(&self) -> BoxFuture<'_, Result<Vec<String>, ServiceError>>;
     /// Calls CreateTable, and returns the new table's description without waiting until it is active.
     fn create<'a>(
         &'a self,

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// Names the StorageCluster of the same namespace; `false` requests nothing.
+/// Names the StorageCluster: `NAME` in the same namespace, or `NAMESPACE/NAME` as its guest; `false` requests nothing.
 pub const IDENTITY_ANNOTATION: &str = "stator.dev/identity";
 /// The IAM name of a `Role`. Default: the role with the Tables' grants for the pod's service account.
 pub const ROLE_ANNOTATION: &str = "stator.dev/role";
@@ -61,24 +61,35 @@ pub struct Lookups {
 
 /// The ConfigMap outlives its cluster, because it also records that the volumes may hold the operator's IAM entities.
 pub fn client_settings(cluster: &StorageCluster) -> Child {
-    let (names, spec) = (StorageNames::of(cluster), &cluster.spec);
+    let names = StorageNames::of(cluster);
+    let labels = labels("client", &[(STORAGE_CLUSTER_LABEL, &names.cluster)]);
+    let content = json!({"data": settings(cluster)});
+    Child::new(CONFIG_MAP, &names.namespace, names.client_settings(), None, &labels, content)
+}
+
+/// The same for the guest `namespace`. Its pods cannot mount the host's Secret, so it also has the CA's certificate.
+pub fn guest_settings(cluster: &StorageCluster, namespace: &str, authority: Option<&str>) -> Child {
+    let mut data = settings(cluster);
+    if let Some(authority) = authority {
+        extend(&mut data, json!({"ca.crt": authority}));
+    }
+    let name = StorageNames::of(cluster).guest_settings();
+    Child::new(CONFIG_MAP, namespace, name, None, &labels("client", &[]), json!({"data": data}))
+}
+
+fn settings(cluster: &StorageCluster) -> Value {
+    let spec = &cluster.spec;
     let mut data = json!({"endpoint": tls::endpoint(cluster), "region": spec.region, "accountId": spec.account_id});
     if tls::is_preferred(cluster) {
         extend(&mut data, json!({"caFile": format!("{FOLDER}/ca.crt")}));
     }
-    let labels = labels("client", &[(STORAGE_CLUSTER_LABEL, &names.cluster)]);
-    Child::new(
-        CONFIG_MAP,
-        &names.namespace,
-        names.client_settings(),
-        None,
-        &labels,
-        json!({"data": data}),
-    )
+    data
 }
 
 pub(crate) struct Identity {
     names: StorageNames,
+    /// Whether the pod names the cluster with its namespace.
+    is_guest: bool,
     role: Entity,
     sets_aws_variables: bool,
 }
@@ -94,7 +105,19 @@ impl Identity {
             (1..=64).contains(&role.len())
                 && role.chars().all(|c| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c))
         };
+        let names = StorageNames::referenced(cluster, namespace);
+        let is_guest = StorageNames::of_host(cluster).is_some();
+        name(IDENTITY_ANNOTATION, &names.cluster, "a StorageCluster")?;
+        if is_guest {
+            name(IDENTITY_ANNOTATION, &names.namespace, "a namespace")?;
+        }
         let role = match annotation(pod, ROLE_ANNOTATION) {
+            Some(_) if is_guest => {
+                return Err(format!(
+                    "{ROLE_ANNOTATION}: a guest has only the grants of its Tables"
+                ));
+            }
+            None if is_guest => Entity::of_guest(namespace, service_account(pod)),
             Some(role) if is_valid(role) => Entity::new(Kind::Role, role),
             Some(role) => {
                 return Err(format!("{ROLE_ANNOTATION}: {role:?} is not the name of a Role"));
@@ -103,10 +126,8 @@ impl Identity {
         };
         let sets_aws_variables = annotation(pod, VARIABLES_ANNOTATION).map_or(Ok(true), str::parse);
         Ok(Some(Self {
-            names: StorageNames::new(
-                name(IDENTITY_ANNOTATION, cluster, "a StorageCluster")?,
-                namespace,
-            ),
+            names,
+            is_guest,
             role,
             sets_aws_variables: sets_aws_variables
                 .map_err(|_| format!("{VARIABLES_ANNOTATION}: must be true or false"))?,
@@ -116,13 +137,31 @@ impl Identity {
     /// What `pod`, from which this was read, needs a grant for.
     #[cfg_attr(not(feature = "kubernetes"), expect(dead_code, reason = "only controllers ask"))]
     pub(crate) fn request(&self, pod: &Pod) -> Request {
-        let (cluster, account) = (self.names.cluster.clone(), service_account(pod).to_owned());
-        Request { cluster, account, role: self.role.clone() }
+        let cluster =
+            if self.is_guest { self.names.reference() } else { self.names.cluster.clone() };
+        Request { cluster, account: service_account(pod).to_owned(), role: self.role.clone() }
+    }
+
+    /// Whether the cluster is in another namespace, whose caches the pod cannot use.
+    pub(super) fn is_guest(&self) -> bool {
+        self.is_guest
+    }
+
+    /// The name of the ConfigMap with the cluster's settings.
+    fn settings(&self) -> String {
+        if self.is_guest { self.names.guest_settings() } else { self.names.client_settings() }
     }
 
     /// `None` if the pod has it already.
     pub(super) fn volume(&self, spec: &PodSpec) -> Option<Value> {
-        let volume = token_volume(&self.names);
+        let volume = if self.is_guest {
+            let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
+            let authority =
+                json!({"configMap": {"name": self.settings(), "optional": true, "items": items}});
+            projected_token(&self.names, &authority)
+        } else {
+            token_volume(&self.names)
+        };
         spec.volumes.iter().flatten().all(|volume| volume.name != VOLUME).then_some(volume)
     }
 
@@ -190,7 +229,7 @@ impl Identity {
     fn is_ours(&self, variable: &EnvVar) -> bool {
         let source = variable.value_from.as_ref().and_then(|from| from.config_map_key_ref.as_ref());
         let value = variable.value.as_deref().unwrap_or_default();
-        source.is_some_and(|source| source.name == self.names.client_settings())
+        source.is_some_and(|source| source.name == self.settings())
             || value.contains("$(STATOR_AWS_")
             || value.starts_with(FOLDER)
             || value == sidecar_endpoint()
@@ -255,8 +294,7 @@ impl Identity {
     }
 
     fn setting(&self, name: &str, key: &str) -> Value {
-        let source =
-            json!({"name": self.names.client_settings(), "key": key, "optional": key == "caFile"});
+        let source = json!({"name": self.settings(), "key": key, "optional": key == "caFile"});
         json!({"name": name, "valueFrom": {"configMapKeyRef": source}})
     }
 }
@@ -280,8 +318,12 @@ pub(crate) fn service_account(pod: &Pod) -> &str {
 
 /// The token for a storage cluster, and its CA.
 pub(super) fn token_volume(names: &StorageNames) -> Value {
+    projected_token(names, &authority(names))
+}
+
+fn projected_token(names: &StorageNames, authority: &Value) -> Value {
     let token = json!({"audience": names.audience(), "expirationSeconds": 3600, "path": "token"});
-    json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, authority(names)]}})
+    json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, authority]}})
 }
 
 /// As [`token_volume`], for a pod that has no identity.

@@ -120,6 +120,11 @@ fn operations(
         }
         return Ok(operations);
     };
+    if identity.as_ref().is_some_and(Identity::is_guest) {
+        return Err(format!(
+            "{SIDECAR_ANNOTATION}: a guest of a StorageCluster cannot have a sidecar"
+        ));
+    }
     if spec.host_network == Some(true) {
         return Err(format!(
             "{SIDECAR_ANNOTATION}: a pod with hostNetwork shares its loopback interface with the whole node"

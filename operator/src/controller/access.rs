@@ -2,6 +2,7 @@
 
 pub(super) mod discovery;
 pub(super) mod grants;
+mod guests;
 mod keys;
 pub mod pods;
 mod schedule;
@@ -57,24 +58,32 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
     }
     let mut all =
         discovery::objects(namespace, is_used.contains(&true), context).await?.by_cluster();
+    // The reconcile of the host's namespace plans the grants of its guests.
+    all.retain(|reference, _| StorageNames::of_host(reference).is_none());
+    let mut unreached = BTreeMap::new();
+    for cluster in &clusters {
+        let objects = all.entry(cluster.name_any()).or_default();
+        unreached
+            .insert(cluster.name_any(), Box::pin(guests::add(cluster, objects, context)).await?);
+    }
     // A restore brings entities back whose objects may be gone.
     let used =
         clusters.iter().zip(is_used).filter(|(it, is_used)| *is_used || it.spec.restore.is_some());
     let used: Vec<String> = used.map(|(cluster, _)| cluster.name_any()).collect();
     all.retain(|name, objects| !objects.is_empty() || used.contains(name));
-    for name in used {
-        all.entry(name).or_default();
-    }
     let (mut reports, mut result) = (grants::Reports::default(), Ok(!all.is_empty()));
     for (name, objects) in &all {
         let cluster = clusters.iter().find(|cluster| cluster.name_any() == *name);
-        let outcome = match cluster {
+        let mut outcome = match cluster {
             Some(cluster) => Box::pin(converge(cluster, objects, context)).await,
             None => Err(problem(
                 Reason::StorageClusterNotFound,
                 format!("there is no StorageCluster {name} in this namespace"),
             )),
         };
+        if let (Ok(outcome), Some(unreached)) = (&mut outcome, unreached.remove(name)) {
+            outcome.unreached = unreached;
+        }
         let reported =
             Box::pin(report_all(cluster, objects, &outcome, &mut reports, context)).await;
         result = reported.and(result);
@@ -90,6 +99,8 @@ struct Outcome {
     unfinished: BTreeMap<Entity, Health>,
     /// The key in the Secret of each user.
     published: BTreeMap<Entity, String>,
+    /// Why the pods of a guest lack the cluster's settings, by its namespace.
+    unreached: BTreeMap<String, Health>,
 }
 
 /// The caller reports an error in the status of every object of the cluster.
@@ -277,7 +288,11 @@ async fn report_all(
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let health = |object: &ObjectMeta| match outcome {
-        Ok(outcome) => outcome.wanted.health(object, &outcome.unfinished),
+        Ok(outcome) => {
+            let health = outcome.wanted.health(object, &outcome.unfinished);
+            let unreached = object.namespace.as_ref().and_then(|it| outcome.unreached.get(it));
+            unreached.cloned().into_iter().fold(health, Health::worse)
+        }
         Err(health) => health.clone(),
     };
     let status = |before: &Option<AccessStatus>, entity: Entity| {

@@ -7,11 +7,11 @@ use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 use super::{
     Context, ReconcileError,
     database::Database,
-    live, readable,
+    guests, live, readable,
     report::{Reported as _, note, report, report_failure},
 };
 use crate::{
-    crd::{Backup, StorageCluster, Table, TableSpec, backup::BackupStatus},
+    crd::{Backup, Reason, Table, TableSpec, backup::BackupStatus},
     plan::{
         Health,
         backup::{
@@ -19,6 +19,7 @@ use crate::{
             accepted, answered_since, awaits_report, described, home, older_sibling, plan,
             scratch_table, storage_cluster, table_name,
         },
+        guests::{foreign_name, guest},
         refusal::{self, Needs},
         table::{LATER, SOON},
         table_changes::TableChange,
@@ -165,9 +166,20 @@ async fn observe(
         _ => kubernetes.list::<Table>(&namespace, None).await?,
     };
     let name = storage_cluster(&backup, &tables.iter().collect::<Vec<_>>());
-    let cluster = kubernetes.namespaced::<StorageCluster>(&namespace).get_opt(&name).await?;
+    let cluster = guests::cluster(&name, &namespace, context).await?;
+    let guest = cluster.as_ref().and_then(|cluster| guest(cluster, &namespace));
+    let home = match guest.and_then(|it| foreign_name("spec.tableName", table_name(&backup), it)) {
+        // Another prefix has taken the table from this guest. That must not keep the object from being deleted.
+        Some(_) if backup.metadata.deletion_timestamp.is_some() => Home::Missing,
+        Some(message) => Home::NotReady(Health::Terminal {
+            available: false,
+            reason: Reason::NotAllowed,
+            message,
+        }),
+        None => home(&name, cluster.as_ref()),
+    };
     let mut observed = BackupObservation {
-        home: home(&name, cluster.as_ref()),
+        home,
         storage_cluster: name,
         backup,
         service: BackupState::Unknown,

@@ -12,7 +12,9 @@ use kube::{api::ObjectMeta, runtime::controller::Action};
 use parking_lot::Mutex;
 use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
-use super::{access::grants::Reports, report::Reported as _, surroundings, upgrades::Upgrades};
+use super::{
+    access::grants::Reports, lanes::Lanes, report::Reported as _, surroundings, upgrades::Upgrades,
+};
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
@@ -47,6 +49,8 @@ pub struct Context {
     pub(super) access: Mutex<BTreeMap<String, Reports>>,
     /// What Tables have last read about their storage clusters.
     pub(super) surroundings: surroundings::Cache,
+    /// Lets one Table of each guest at a time check the quotas and take its step.
+    pub(super) guests: Lanes,
     /// Which cluster restarts its pods for an upgrade.
     pub(super) upgrades: Upgrades,
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
@@ -81,6 +85,7 @@ impl Context {
             resync,
             access: Mutex::default(),
             surroundings: surroundings::Cache::default(),
+            guests: Lanes::new(1),
             upgrades: Upgrades::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),

@@ -18,6 +18,7 @@ const TOTAL: usize = 4 * PER_LANE;
 
 /// The queues of one kind. Each object waits at most once, so their number bounds the queues.
 pub(super) struct Lanes {
+    per_lane: usize,
     total: Arc<Semaphore>,
     /// A lane exists while a reconcile runs or waits in it.
     lanes: Mutex<BTreeMap<String, Weak<Semaphore>>>,
@@ -29,11 +30,11 @@ pub(super) struct Slot {
 }
 
 impl Lanes {
-    pub(super) fn new() -> Self {
-        Self { total: Arc::new(Semaphore::new(TOTAL)), lanes: Mutex::default() }
+    pub(super) fn new(per_lane: usize) -> Self {
+        Self { per_lane, total: Arc::new(Semaphore::new(TOTAL)), lanes: Mutex::default() }
     }
 
-    /// Waits behind the earlier reconciles of `lane`, and then behind at most [`PER_LANE`] of each other lane.
+    /// Waits behind the earlier reconciles of `lane`, and then behind at most `per_lane` of each other lane.
     pub(super) async fn enter(&self, lane: String) -> Slot {
         let acquire = async |semaphore: Arc<Semaphore>| {
             semaphore.acquire_owned().await.expect("nothing closes the semaphore")
@@ -46,7 +47,7 @@ impl Lanes {
         let mut lanes = self.lanes.lock();
         lanes.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
             lanes.retain(|_, lane| lane.strong_count() > 0);
-            let lane = Arc::new(Semaphore::new(PER_LANE));
+            let lane = Arc::new(Semaphore::new(self.per_lane));
             lanes.insert(name, Arc::downgrade(&lane));
             lane
         })
@@ -63,7 +64,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_object_does_not_wait_for_the_queues_of_other_clusters() {
-        let (lanes, order) = (Lanes::new(), Mutex::new(Vec::new()));
+        let (lanes, order) = (Lanes::new(PER_LANE), Mutex::new(Vec::new()));
         let reconcile = async |lane: usize| {
             let _slot = lanes.enter(lane.to_string()).await;
             order.lock().push(lane);

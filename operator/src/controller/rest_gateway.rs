@@ -12,13 +12,13 @@ use super::{
 };
 use crate::{
     children::worker::gateway,
-    crd::{Reason, RestGateway, Table, rest_gateway::RestGatewayStatus},
+    crd::{RestGateway, Table, rest_gateway::RestGatewayStatus},
     names::WorkerNames,
     plan::{
         Health,
         dependent::waiting_for,
         table::ClusterState,
-        worker::{gateway::configure, problem},
+        worker::{gateway::configure, without_cluster},
     },
 };
 
@@ -71,10 +71,7 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
         Err(health) => return Ok(health),
     };
     let Some(cluster) = workers.cluster(name).await? else {
-        return Ok(problem(
-            Reason::StorageClusterNotFound,
-            format!("there is no StorageCluster {name} in this namespace"),
-        ));
+        return Ok(without_cluster(name));
     };
     let database = if matches!(cluster_state(&cluster), ClusterState::Available) {
         Health::Synced

@@ -61,7 +61,7 @@ async fn converge(schedule: &ScheduledBackup, context: &Context) -> Result<Actio
     let name = schedule.metadata.name.clone().unwrap_or_default();
     let selector = format!("{SCHEDULE_LABEL}={name}");
     let cluster = schedule.spec.storage_cluster.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER);
-    let cluster = kubernetes.namespaced::<StorageCluster>(&namespace).get_opt(cluster).await?;
+    let cluster = super::guests::cluster(cluster, &namespace, context).await?;
     let plan = plan(&ScheduleObservation {
         object: schedule.clone(),
         tables: kubernetes.list::<Table>(&namespace, None).await?,

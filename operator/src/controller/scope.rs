@@ -26,6 +26,13 @@ impl Scope {
         namespaces.into_iter().map(Self::Namespace).collect()
     }
 
+    pub(super) fn contains(&self, namespace: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Namespace(own) => own == namespace,
+        }
+    }
+
     pub(super) fn api<K>(&self, client: Client) -> Api<K>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,

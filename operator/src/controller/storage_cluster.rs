@@ -12,7 +12,7 @@ use super::{
     autoscaling::{grown, make_room},
     backup_store,
     disruption::disrupt,
-    encryption, is_paused, live_cluster,
+    encryption, guests, is_paused, live_cluster,
     placement::unless_forbidden,
     readable,
     replacement::replace,
@@ -136,12 +136,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     if !observed.has_served && !has_formed(cluster) {
         observed.founding = Box::pin(founding(cluster, &observed.pods, &keys, context)).await?;
     }
-    if let Some(restore) =
-        cluster.spec.restore.as_ref().filter(|_| was_restored(cluster, served.as_ref()))
-    {
-        let status = observed.object.status.get_or_insert_default();
-        status.restore = Some(accepted(restore, &[], observed.now));
-    }
+    recall_restore(&mut observed, served.as_ref());
     let mut plan = plan(&observed);
     match hold {
         Some((reason, message)) => plan.hold(reason, message),
@@ -164,8 +159,18 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     if has_served && served.as_ref() != Some(&written.spec) {
         record_served_spec(&written.spec, &names, context).await?;
     }
+    Box::pin(guests::admit(cluster, &mut plan, context)).await?;
     report(cluster, plan.status, &plan.health, context).await?;
     Ok(context.again(plan.again))
+}
+
+/// Counts `spec.restore` as done if the volumes have had it under an earlier object.
+fn recall_restore(observed: &mut StorageObservation, served: Option<&StorageClusterSpec>) {
+    let cluster = &mut observed.object;
+    if let Some(restore) = cluster.spec.restore.clone().filter(|_| was_restored(cluster, served)) {
+        cluster.status.get_or_insert_default().restore =
+            Some(accepted(&restore, &[], observed.now));
+    }
 }
 
 /// Postpones a rolling update that the spec has not asked for, while another cluster has one.

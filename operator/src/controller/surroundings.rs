@@ -10,12 +10,14 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt as _, api::ObjectMeta};
 use parking_lot::Mutex;
 
-use super::{Context, ReconcileError, absence, database::Database};
+use super::{Context, ReconcileError, absence, database::Database, guests};
 use crate::{
     crd::{StorageCluster, Table, table::DEFAULT_STORAGE_CLUSTER},
     names::StorageNames,
     plan::{
-        absence::Absence, deletion::NAMESPACE_POLICY_ANNOTATION, dependent::cluster_state,
+        absence::{Absence, MOMENT},
+        deletion::NAMESPACE_POLICY_ANNOTATION,
+        dependent::cluster_state,
         table::ClusterState,
     },
 };
@@ -36,7 +38,7 @@ pub(super) struct Cache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// By namespace and cluster, each with the time at which its reading began.
+    /// By the namespace of the Tables and their name for the cluster, each with the time at which its reading began.
     entries: BTreeMap<(String, String), (Timestamp, Arc<Surroundings>)>,
     /// Counts the changes of clusters. A reading that overlaps one may be outdated, and is not kept.
     invalidations: u64,
@@ -46,8 +48,11 @@ impl Cache {
     /// Drops what was read before this change of a `StorageCluster`.
     pub(super) fn invalidate(&self, cluster: &ObjectMeta) {
         let name = |part: &Option<String>| part.clone().unwrap_or_default();
+        let changed = StorageNames::new(&name(&cluster.name), &name(&cluster.namespace));
         let mut state = self.0.lock();
-        state.entries.remove(&(name(&cluster.namespace), name(&cluster.name)));
+        state.entries.retain(|(namespace, reference), _| {
+            StorageNames::referenced(reference, namespace) != changed
+        });
         state.invalidations += 1;
     }
 }
@@ -68,8 +73,15 @@ pub(super) async fn read(
     let (namespace, name) = key(table);
     let namespaces: Api<Namespace> = Api::all(context.kubernetes.client());
     let annotations = namespaces.get_opt(&namespace).await?.and_then(|it| it.metadata.annotations);
-    let names = StorageNames::new(&name, &namespace);
-    let cluster = absence::storage_cluster(table, &names, context).await?;
+    let cluster = match StorageNames::of_host(&name) {
+        // A guest creates no cluster, and learns nothing about what a deleted one has left.
+        Some(_) => guests::cluster(&name, &namespace, context)
+            .await?
+            .ok_or(Absence { lasts: MOMENT, remains: None }),
+        None => {
+            absence::storage_cluster(table, &StorageNames::new(&name, &namespace), context).await?
+        }
+    };
     let default_dax = match name.as_str() {
         DEFAULT_STORAGE_CLUSTER => absence::default_dax(&namespace, context).await?,
         _ => None,

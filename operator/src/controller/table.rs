@@ -9,6 +9,7 @@ use super::{
     access::grants::await_grants,
     adoption,
     database::Database,
+    guests::enforce_quota,
     live, placement, readable, replication,
     report::{Reported as _, is_reported, note, report, report_failure},
     surroundings::{self, Surroundings},
@@ -18,7 +19,9 @@ use crate::{
     crd::{DaxCluster, StorageCluster, Table, table::DEFAULT_STORAGE_CLUSTER},
     names::StorageNames,
     plan::{
-        EventDraft, creation_order, grace, refusal,
+        EventDraft, creation_order, grace,
+        guests::{Objection, guest, objection},
+        refusal,
         table::{
             ClusterState, FINALIZER, LATER, ServiceState, TableObservation, TablePlan, TableStep,
             cache, is_unfinished,
@@ -136,6 +139,15 @@ async fn converge(
     let database = surroundings.database.as_ref();
     let observed = Box::pin(observe(table, older_sibling, &surroundings, context)).await?;
     let mut plan = plan(&observed);
+    let namespace = observed.table.metadata.namespace.as_deref().unwrap_or_default();
+    let mut turn = None;
+    if let Some(database) = database
+        && let Some(guest) = guest(&database.cluster, namespace)
+    {
+        let lane = format!("{namespace}/{}", observed.table.spec.storage_cluster());
+        turn = Some(context.guests.enter(lane).await);
+        Box::pin(enforce_quota(guest, &observed, &mut plan, database)).await;
+    }
     let before = &observed.table;
     let noted = match plan.step {
         // Whoever finds the table later has to know that it is this object's.
@@ -151,7 +163,9 @@ async fn converge(
     };
     let table = noted.as_ref().unwrap_or(before);
     let about = table.object_ref(&());
-    match do_step(&plan, table, database, context).await? {
+    let outcome = do_step(&plan, table, database, context).await?;
+    drop(turn);
+    match outcome {
         Outcome::Done(events) => plan.events.extend(events),
         Outcome::Created(created) => {
             let note = format!("table {} is created", table.spec.table_name);
@@ -186,14 +200,24 @@ async fn converge(
     let mut status = status(before, &plan);
     Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
     await_grants(table, &mut plan, &mut status, context);
+    await_cache(&observed, &mut plan, context).await?;
+    report(table, status, &plan.health, context).await?;
+    Ok(next_check(table, &plan, context))
+}
+
+async fn await_cache(
+    observed: &TableObservation,
+    plan: &mut TablePlan,
+    context: &Context,
+) -> Result<(), ReconcileError> {
+    let table = &observed.table;
     if cache::may_wait(table, &plan.health, context.now()) {
         let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
         let caches = context.kubernetes.namespaced::<DaxCluster>(namespace);
         let found = caches.get_opt(DEFAULT_STORAGE_CLUSTER).await?;
-        cache::wait(&mut plan, found.as_ref(), observed.default_dax.as_ref());
+        cache::wait(plan, found.as_ref(), observed.default_dax.as_ref());
     }
-    report(table, status, &plan.health, context).await?;
-    Ok(next_check(table, &plan, context))
+    Ok(())
 }
 
 async fn observe(
@@ -203,6 +227,7 @@ async fn observe(
     context: &Context,
 ) -> Result<TableObservation, ReconcileError> {
     let Surroundings { namespace_deletion_policy, cluster, default_dax, database } = surroundings;
+    let objection = cluster.as_ref().ok().and_then(|cluster| objection(&table, cluster));
     let mut observed = TableObservation {
         cluster: match cluster {
             Ok(cluster) => cluster_state(cluster),
@@ -211,6 +236,7 @@ async fn observe(
         table,
         namespace_deletion_policy: namespace_deletion_policy.clone(),
         older_sibling,
+        objection,
         default_dax: default_dax.clone(),
         defaults: context.defaults.storage_cluster.clone(),
         creates_default: context.defaults.create_default_clusters,
@@ -220,6 +246,9 @@ async fn observe(
         is_strict: cluster.as_ref().is_ok_and(|cluster| cluster.spec.is_strict()),
         global: None,
     };
+    if let Some(Objection::Name(_)) = observed.objection {
+        return Ok(observed);
+    }
     let is_available = observed.cluster == ClusterState::Available;
     let Some(cluster) = cluster.as_ref().ok().filter(|_| is_available) else {
         return Ok(observed);

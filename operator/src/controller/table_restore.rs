@@ -6,6 +6,7 @@ use super::{Context, ReconcileError, database::Database};
 use crate::{
     crd::{Backup, StorageCluster, TableSpec},
     plan::{
+        guests::{guest, may_restore},
         restore::{RestoreSource, source},
         table::{RestoreView, ServiceState, TableObservation, is_unfinished},
         table_changes::ServiceTable,
@@ -34,7 +35,12 @@ pub(super) async fn observe(
         };
         let status = cluster.status.as_ref();
         let folder = status.and_then(|status| status.backup_location.as_deref());
-        source(restore, backup.as_ref(), folder)
+        match (guest(cluster, namespace), &backup) {
+            (Some(guest), Some(backup)) if !may_restore(backup, &table.spec, guest) => Err(
+                "spec.stator.restore.backup: a guest restores only backups of its own tables in this StorageCluster".to_owned(),
+            ),
+            _ => source(restore, backup.as_ref(), folder),
+        }
     } else {
         Err("the table exists".to_owned())
     };

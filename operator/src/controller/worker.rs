@@ -15,14 +15,17 @@ use crate::{
         worker::{self, SecretUse, Workload},
     },
     crd::{Reason, StorageCluster},
-    names::{STATE_TABLE, WORKER_OPS_PORT, WorkerNames},
+    names::{STATE_TABLE, StorageNames, WORKER_OPS_PORT, WorkerNames},
     observe::{self, AddressedPod},
     plan::{
         EventDraft, Health,
         dependent::waiting_for,
         storage_cluster::PodView,
         table::ClusterState,
-        worker::{Observation, admit, is_overdue, problem, recheck_after, rollout, starting},
+        worker::{
+            Observation, admit, is_overdue, problem, recheck_after, rollout, starting,
+            without_cluster,
+        },
     },
     service::{ServiceError, StateService},
 };
@@ -74,8 +77,7 @@ impl<K: Reported> Workers<'_, K> {
     ) -> Result<Observation, ReconcileError> {
         let Self { object, names, context } = self;
         let Some(cluster) = self.cluster(cluster).await? else {
-            let message = format!("there is no StorageCluster {cluster} in this namespace");
-            return self.stop(problem(Reason::StorageClusterNotFound, message)).await;
+            return self.stop(without_cluster(cluster)).await;
         };
         let database = match self.connect(&cluster).await? {
             Ok(database) => database,
@@ -96,7 +98,7 @@ impl<K: Reported> Workers<'_, K> {
             }
             Err(error) => (None, unreadable(&error)),
         };
-        let role = role_health(object.meta(), context);
+        let role = role_health(&names.namespace, object.meta(), context);
         if role != Some(Health::Synced) && !self.is_deployed().await? {
             return Ok(role
                 .unwrap_or_else(|| starting("the workers' role is being created"))
@@ -224,6 +226,9 @@ impl<K: Reported> Workers<'_, K> {
 
     /// A cluster that is being deleted counts as gone.
     pub(super) async fn cluster(&self, name: &str) -> kube::Result<Option<StorageCluster>> {
+        if StorageNames::of_host(name).is_some() {
+            return Ok(None);
+        }
         let api = self.context.kubernetes.namespaced::<StorageCluster>(&self.names.namespace);
         Ok(api.get_opt(name).await?.filter(|it| it.metadata.deletion_timestamp.is_none()))
     }

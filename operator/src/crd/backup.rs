@@ -78,10 +78,15 @@ pub struct BackupSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStator {
-    /// The `StorageCluster` of this namespace that holds the table. Absent: that of the `Table` object with this `tableName`, and
-    /// `default` if there is none.
+    /// The `StorageCluster` that holds the table, as `NAME` or `NAMESPACE/NAME`. Absent: that of the `Table` object with this
+    /// `tableName`, and `default` if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    #[schemars(
+        length(min = 1, max = 104),
+        regex(
+            pattern = r"^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$"
+        )
+    )]
     pub storage_cluster: Option<String>,
     /// Restore the backup into a table of its own for a check, and delete that table again. It can be asked for at any time.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -63,9 +63,14 @@ pub struct ScheduledBackupSpec {
     /// Make the first backups at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub immediate: Option<bool>,
-    /// The `StorageCluster` of this namespace that holds the tables. Absent: `default`.
+    /// The `StorageCluster` that holds the tables, as `NAME` or `NAMESPACE/NAME`. Absent: `default`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    #[schemars(
+        length(min = 1, max = 104),
+        regex(
+            pattern = r"^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$"
+        )
+    )]
     pub storage_cluster: Option<String>,
     /// Names of tables in the DynamoDB API. They need no `Table` object.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::{
     backup_store::{BackupStore, ClusterRestore, ClusterRestoreStatus},
     condition::{Condition, Progress, any_object},
+    guest::{Guest, GuestStatus},
     security::{Audit, ClientTls, Encryption, TlsStatus},
 };
 
@@ -168,6 +169,10 @@ pub struct StorageClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["lenient", "strict"]))]
     pub reconciliation: Option<String>,
+    /// Other namespaces that keep tables here. Removing one revokes its grants, and keeps its tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
+    pub guests: Vec<Guest>,
     /// The Service of the DynamoDB API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientService>,
@@ -424,6 +429,7 @@ impl Default for StorageClusterSpec {
             restore: None,
             reconciliation: None,
             service: None,
+            guests: Vec::new(),
         }
     }
 }
@@ -492,6 +498,9 @@ pub struct StorageClusterStatus {
     /// The lost cluster whose tables this one began with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestoreStatus>,
+    /// Whether each of `spec.guests` is admitted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub guests: Vec<GuestStatus>,
     /// How far `spec.tls` is applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,

@@ -233,7 +233,7 @@ impl TableSpec {
         self.stator.as_ref().is_some_and(|stator| stator.merge == Some(true))
     }
 
-    /// The `StorageCluster` of the same namespace that holds this table.
+    /// The `StorageCluster` that holds this table: `NAME`, or `NAMESPACE/NAME` for a guest.
     pub fn storage_cluster(&self) -> &str {
         self.stator
             .as_ref()
@@ -498,9 +498,15 @@ pub struct Tag {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TableStator {
-    /// The `StorageCluster` of this namespace that holds the table. Cannot be changed. Absent: `default`.
+    /// The `StorageCluster` that holds the table: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Cannot be changed.
+    /// Absent: `default`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
+    #[schemars(
+        length(min = 1, max = 104),
+        regex(
+            pattern = r"^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$"
+        )
+    )]
     pub storage_cluster: Option<String>,
     /// What the operator restores when it creates the table. For a table that this object manages already it means nothing.
     #[serde(skip_serializing_if = "Option::is_none")]

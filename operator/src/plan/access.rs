@@ -23,6 +23,10 @@ pub const PATH: &str = "/stator-operator/";
 pub const OWNER_TAG: &str = "stator.dev/owner";
 const SERVICE_ACCOUNT_PREFIX: &str = "serviceaccount_";
 const NAME_BYTES_MAX: usize = 64;
+/// The characters of a guest's namespace that stay in the name of a role even if it is shortened: before them are the prefix and `@`,
+/// behind them `_` and a hash of 16 digits. The hash is not cryptographic, so these must tell two guests apart.
+pub(super) const GUEST_NAMESPACE_KEPT_BYTES: usize =
+    NAME_BYTES_MAX - SERVICE_ACCOUNT_PREFIX.len() - 18;
 /// IAM's quota for the characters of all inline policies of a role, without white space.
 const ROLE_INLINE_SIZE_MAX: usize = 10_240;
 /// The same for a user.
@@ -71,6 +75,11 @@ impl Entity {
     /// The role with the grants of all Tables for a service account.
     pub fn of_service_account(account: &str) -> Self {
         Self::prefixed_role(SERVICE_ACCOUNT_PREFIX, account)
+    }
+
+    /// The same for a service account of a guest. No service account has an `@` in its name.
+    pub fn of_guest(namespace: &str, account: &str) -> Self {
+        Self::of_service_account(&format!("@{namespace}@{account}"))
     }
 
     /// The role of the workers of a `Trigger` or `Migration`.

@@ -289,10 +289,7 @@ fn request(observed: &BackupObservation) -> BackupPlan {
         |reason, message| report(Health::Recoverable { available: false, reason, message });
     match &observed.home {
         Home::Missing => {
-            let message = format!(
-                "there is no StorageCluster {} in this namespace",
-                observed.storage_cluster
-            );
+            let message = super::guests::not_found(&observed.storage_cluster);
             return recoverable(Reason::StorageClusterNotFound, message).again(LATER);
         }
         Home::NotReady(health) => return report(health.clone()).again(LATER),

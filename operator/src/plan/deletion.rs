@@ -5,6 +5,7 @@ use stator_admin_api::LocalReplicaState;
 
 use super::{
     EventDraft, Health,
+    guests::Objection,
     table::{
         ClusterState, LATER, SOON, ServiceState, TableObservation, TablePlan, TableStep,
         annotation, deletion_policy, has_finalizer, is_read_only,
@@ -52,6 +53,12 @@ pub fn plan(observed: &TableObservation) -> TablePlan {
     };
     if is_read_only(object) || deletion_policy(observed) == Policy::Retain {
         return release(retained(name));
+    }
+    if let Some(Objection::Name(why)) = &observed.objection {
+        return release(EventDraft::warning(
+            "DataRetained",
+            format!("table {name} is retained: {why}"),
+        ));
     }
     if matches!(observed.cluster, ClusterState::Missing(_)) {
         return release(EventDraft::warning(

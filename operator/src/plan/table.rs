@@ -17,6 +17,7 @@ use super::{
     EventDraft, Health,
     absence::{Absence, Verdict},
     deletion::{self, Policy},
+    guests::{self, Objection},
     refusal::Needs,
     restore::RestoreSource,
     shared_settings,
@@ -61,6 +62,8 @@ pub struct TableObservation {
     pub namespace_deletion_policy: Option<String>,
     /// The name of an older Table of this namespace and storage cluster with the same `tableName`.
     pub older_sibling: Option<String>,
+    /// Set when the manifest reaches beyond what its namespace may use of a shared cluster.
+    pub objection: Option<Objection>,
     /// Whether its storage cluster exists and serves.
     pub cluster: ClusterState,
     /// Set when the DaxCluster `default` is wanted and missing.
@@ -192,6 +195,12 @@ impl TablePlan {
         }
     }
 
+    /// Replaces the step by a report of `health`.
+    pub fn withhold(&mut self, health: Health) {
+        (self.step, self.health, self.again) = (TableStep::Report, health, Some(LATER));
+        self.restore = None;
+    }
+
     pub(super) fn again(mut self, again: Duration) -> Self {
         self.again = Some(again);
         self
@@ -264,6 +273,9 @@ fn refuse(observed: &TableObservation) -> Option<TablePlan> {
             _ => plan,
         })
     };
+    if let Some(Objection::Name(message) | Objection::Field(message)) = &observed.objection {
+        return terminal(Reason::NotAllowed, message.clone());
+    }
     let violations = violations(spec);
     if !violations.is_empty() {
         return terminal(Reason::InvalidSpec, violations.join("; "));
@@ -346,9 +358,9 @@ fn without_cluster(observed: &TableObservation, absence: &Absence) -> TablePlan 
             let health = waiting(format!("StorageCluster {cluster} is being created"));
             TablePlan::new(TableStep::MakeDefaultStorageCluster, health).again(SOON)
         }
-        Verdict::Make => not_found(format!(
-            "spec.stator.storageCluster: there is no StorageCluster {cluster} in this namespace"
-        )),
+        Verdict::Make => {
+            not_found(format!("spec.stator.storageCluster: {}", guests::not_found(cluster)))
+        }
     }
 }
 
@@ -357,7 +369,7 @@ fn waiting(message: String) -> Health {
 }
 
 /// The spec that the table is to match.
-fn effective_spec(observed: &TableObservation) -> TableSpec {
+pub fn effective_spec(observed: &TableObservation) -> TableSpec {
     if observed.is_strict {
         removed::with_defaults(&observed.table)
     } else {

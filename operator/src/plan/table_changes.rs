@@ -188,6 +188,19 @@ pub enum TableChange {
 }
 
 impl TableChange {
+    /// Whether the change can give the table or its indexes more capacity.
+    pub fn may_raise_capacity(&self) -> bool {
+        matches!(
+            self,
+            Self::BillingMode { .. }
+                | Self::ProvisionedThroughput(_)
+                | Self::OnDemandThroughput(_)
+                | Self::CreateIndex { .. }
+                | Self::IndexThroughput { .. }
+                | Self::Scaling(_)
+        )
+    }
+
     /// The manifest's field that asks for the change.
     pub fn field(&self) -> &'static str {
         match self {

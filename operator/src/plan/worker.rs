@@ -15,7 +15,9 @@ use super::{
     storage_cluster::PodView,
     table::{LATER, SOON},
 };
-use crate::{children::worker::SecretUse, crd::Reason, names::WORKER_SECRET_LABEL};
+use crate::{
+    children::worker::SecretUse, crd::Reason, names::StorageNames, names::WORKER_SECRET_LABEL,
+};
 
 /// A worker reports at least every 10 seconds. The rest allows for elections and clock skew.
 const STALE_AFTER: SignedDuration = SignedDuration::from_secs(60);
@@ -116,6 +118,17 @@ pub fn recheck_after(health: &Health) -> Option<Duration> {
 /// Returns the health of an object whose workers are still starting.
 pub fn starting(message: &str) -> Health {
     Health::Progressing { available: false, reason: Reason::Starting, message: message.to_owned() }
+}
+
+/// The health of an object that cannot use the storage cluster of its table.
+pub fn without_cluster(reference: &str) -> Health {
+    if StorageNames::of_host(reference).is_none() {
+        return problem(Reason::StorageClusterNotFound, super::guests::not_found(reference));
+    }
+    let message = format!(
+        "the table is in StorageCluster {reference}, whose guests cannot have triggers or gateways"
+    );
+    Health::Terminal { available: false, reason: Reason::NotAllowed, message }
 }
 
 /// Returns the health of an object whose workers are unavailable, for a reason that may pass.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Method;
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 mod backups;
@@ -20,6 +20,16 @@ use crate::{
     crd::TableSpec,
     plan::table_changes::{ServiceTable, TableChange},
 };
+
+/// At 100 names a page, this is more than the largest quota of tables.
+const NAME_PAGES_MAX: usize = 200;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NamePage {
+    table_names: Vec<String>,
+    last_evaluated_table_name: Option<String>,
+}
 
 pub(super) struct DynamoDbClient {
     pub(super) client: SignedClient,
@@ -130,6 +140,19 @@ impl TableService for DynamoDbClient {
                 Err(error) if error.is("ResourceNotFoundException") => Ok(None),
                 Err(error) => Err(error),
             }
+        })
+    }
+
+    fn names(&self) -> BoxFuture<'_, Result<Vec<String>, ServiceError>> {
+        Box::pin(async move {
+            let (mut names, mut request) = (Vec::new(), json!({}));
+            for _ in 0..NAME_PAGES_MAX {
+                let page: NamePage = self.call("ListTables", request).await?;
+                names.extend(page.table_names);
+                let Some(last) = page.last_evaluated_table_name else { return Ok(names) };
+                request = json!({"ExclusiveStartTableName": last});
+            }
+            Err(ServiceError::Unreachable("ListTables has no last page".to_owned()))
         })
     }
 

@@ -279,19 +279,24 @@ async fn a_trust_policy_admits_no_other_namespace() {
 
 /// The webhook's answer about a pod of the service account `web`.
 async fn admission(world: &World, annotations: Value) -> Value {
+    let answer = review(world, "shop", annotations).await;
+    assert_eq!(answer["allowed"], true, "{answer}");
+    answer
+}
+
+/// The same in any namespace, also if the pod is refused.
+pub(crate) async fn review(world: &World, namespace: &str, annotations: Value) -> Value {
     let kind = json!({"group": "", "version": "v1", "kind": "Pod"});
     let spec = json!({"serviceAccountName": "web", "containers": [{"name": "app"}]});
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"annotations": annotations}, "spec": spec});
     let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": {
         "uid": "u", "kind": kind, "resource": {"group": "", "version": "v1", "resource": "pods"},
-        "namespace": "shop", "operation": "CREATE", "userInfo": {}, "dryRun": false, "object": pod,
+        "namespace": namespace, "operation": "CREATE", "userInfo": {}, "dryRun": false, "object": pod,
     }});
     let Context { kubernetes, defaults, metrics, .. } = &world.context;
     let webhook = Webhook::new(kubernetes.clone(), defaults.clone(), metrics.clone());
     let answer = Box::pin(webhook.review(review.to_string().as_bytes())).await;
-    let answer = json!(answer)["response"].clone();
-    assert_eq!(answer["allowed"], true, "{answer}");
-    answer
+    json!(answer)["response"].clone()
 }
 
 #[tokio::test]

@@ -265,6 +265,10 @@ impl TableService for FakeDatabase {
         Box::pin(async move { self.read(|state| state.tables.get(&spec.table_name).cloned()) })
     }
 
+    fn names(&self) -> BoxFuture<'_, Result<Vec<String>, ServiceError>> {
+        Box::pin(async move { self.read(|state| state.tables.keys().cloned().collect()) })
+    }
+
     fn create<'a>(
         &'a self,
         spec: &'a TableSpec,
@@ -278,6 +282,7 @@ impl TableService for FakeDatabase {
                 attribute_definitions: spec.attribute_definitions.clone(),
                 billing_mode: spec.billing_mode.clone().unwrap_or_else(|| "PROVISIONED".to_owned()),
                 table_class: "STANDARD".to_owned(),
+                on_demand_throughput: spec.on_demand_throughput.clone(),
                 ..ServiceTable::default()
             };
             self.state.lock().tables.insert(spec.table_name.clone(), table.clone());

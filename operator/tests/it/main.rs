@@ -22,6 +22,7 @@ mod fences;
 mod founding;
 mod global_tables;
 mod grants;
+mod guests;
 mod hibernation;
 mod issuers;
 mod leaders;

@@ -12,6 +12,7 @@ use crate::{
         condition::{READY, find},
         table::TableStatus,
     },
+    names::StorageNames,
     plan::{
         Health,
         access::wanted::Objects,
@@ -59,12 +60,15 @@ pub(super) fn publish(namespace: &str, reports: Reports, context: &Context) {
 }
 
 /// How the grants of a Table stand, or the role of an object's workers. `None` until it is known for the present spec.
-pub(in crate::controller) fn role_health(object: &ObjectMeta, context: &Context) -> Option<Health> {
+///
+/// `namespace` is that of the storage cluster.
+pub(in crate::controller) fn role_health(
+    namespace: &str,
+    object: &ObjectMeta,
+    context: &Context,
+) -> Option<Health> {
     let all = context.access.lock();
-    all.get(object.namespace.as_ref()?)?
-        .health
-        .get(&(object.uid.clone(), object.generation))
-        .cloned()
+    all.get(namespace)?.health.get(&(object.uid.clone(), object.generation)).cloned()
 }
 
 /// A Table is ready only when its grants and its revocations hold.
@@ -74,7 +78,11 @@ pub(in crate::controller) fn await_grants(
     status: &mut TableStatus,
     context: &Context,
 ) {
-    let found = role_health(&table.metadata, context);
+    let home = StorageNames::referenced(
+        table.spec.storage_cluster(),
+        &table.namespace().unwrap_or_default(),
+    );
+    let found = role_health(&home.namespace, &table.metadata, context);
     let is_pending =
         found.as_ref().map_or_else(|| table.uses_grants(), |found| *found != Health::Synced);
     status.stator.get_or_insert_default().has_grants =

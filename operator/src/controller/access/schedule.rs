@@ -24,6 +24,7 @@ use crate::{
         access::{AccessKey, Policy, Role},
     },
     metrics::ReconcileLabels,
+    names::StorageNames,
     plan::table::LATER,
 };
 
@@ -50,7 +51,7 @@ pub(in crate::controller) fn start(context: &Arc<Context>, scopes: &[Scope], tas
         let mut loops = FuturesUnordered::new();
         for scope in &scopes {
             for kind in &kinds {
-                loops.push(watch(kind, scope, &due, &context).boxed());
+                loops.push(watch(kind, scope, &scopes, &due, &context).boxed());
             }
             loops.push(pods::follow(scope, &context).boxed());
         }
@@ -60,7 +61,7 @@ pub(in crate::controller) fn start(context: &Arc<Context>, scopes: &[Scope], tas
 }
 
 /// The resync covers a deletion that falls between two watches.
-async fn watch(kind: &ApiResource, scope: &Scope, due: &Due, context: &Context) {
+async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, context: &Context) {
     loop {
         if installed(context).await.is_ok_and(|plurals| plurals.contains(&kind.plural)) {
             let api = scope.dynamic_api(context.kubernetes.client(), kind);
@@ -71,7 +72,14 @@ async fn watch(kind: &ApiResource, scope: &Scope, due: &Due, context: &Context) 
                 else {
                     continue;
                 };
-                let namespace = object.metadata.namespace.unwrap_or_default();
+                let mut namespace = object.metadata.namespace.unwrap_or_default();
+                // The reconcile of the host's namespace plans the grants of its guests.
+                let reference = object.data.pointer("/spec/stator/storageCluster");
+                if let Some(host) = reference.and_then(|it| StorageNames::of_host(it.as_str()?))
+                    && scopes.iter().any(|scope| scope.contains(&host.namespace))
+                {
+                    namespace = host.namespace;
+                }
                 if kind.kind != "Table"
                     || object.data.pointer("/spec/stator/access").is_some()
                     || object.data.pointer("/status/stator/hasGrants").is_some()

@@ -11,12 +11,13 @@ use super::{Entity, wanted::role_entity};
 use crate::{
     children::identity::ROLE_ANNOTATION,
     crd::{Table, access::Role, table::DEFAULT_STORAGE_CLUSTER},
+    names::StorageNames,
 };
 
 /// What a pod asks for by its annotations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The name of the `StorageCluster`.
+    /// The `StorageCluster`, as Tables name it.
     pub cluster: String,
     /// The pod's service account.
     pub account: String,
@@ -37,6 +38,9 @@ impl Grantors {
     /// Which grant is missing, and where to write it. `None` if the pod has one.
     pub fn missing_grant(&self, request: &Request) -> Option<String> {
         let Request { cluster, account, role } = request;
+        if StorageNames::of_host(cluster).is_some() {
+            return self.missing_access(request);
+        }
         let mut roles = self.roles.iter().filter(|role| {
             role.spec.stator.storage_cluster.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER)
                 == cluster

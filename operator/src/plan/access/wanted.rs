@@ -14,6 +14,7 @@ use crate::{
     crd::{
         Reason, StorageCluster, Table,
         access::{AccessKey, PermissionsSpec, Policy, Role},
+        guest::Guest,
         table::DEFAULT_STORAGE_CLUSTER,
     },
     diff::is_same_json,
@@ -71,6 +72,18 @@ impl Objects {
             all.entry(worker.cluster.clone()).or_default().workers.push(worker);
         }
         all
+    }
+
+    /// Adds those `tables` of a guest that are in the cluster `reference` and have the guest's prefix. Returns whether they use grants.
+    pub fn add_guest(&mut self, guest: &Guest, reference: &str, tables: Vec<Table>) -> bool {
+        let mut all = Self { tables, ..Self::default() }.by_cluster();
+        let mut tables = all.remove(reference).unwrap_or_default().tables;
+        tables.retain(|table| table.spec.table_name.starts_with(&guest.table_prefix));
+        // The name belongs to the guest, so the host's Table of that name is refused, and grants nothing.
+        self.tables.retain(|table| !table.spec.table_name.starts_with(&guest.table_prefix));
+        let uses_grants = tables.iter().any(Table::uses_grants);
+        self.tables.extend(tables);
+        uses_grants
     }
 
     /// Whether no object asks for any entity, or waits for a revocation.
@@ -249,11 +262,14 @@ impl Builder<'_> {
     }
 
     fn add_grants(&mut self, objects: &Objects) {
-        let mut accounts = BTreeMap::<&str, Grants>::new();
+        let host = self.cluster.namespace().unwrap_or_default();
+        // By namespace and name.
+        let mut accounts = BTreeMap::<(&str, &str), Grants>::new();
         for table in &objects.tables {
+            let namespace = table.metadata.namespace.as_deref().unwrap_or(&host);
             for grant in table.spec.grants() {
                 let level = if grant.level == "write" { Level::Write } else { Level::Read };
-                let grants = accounts.entry(&grant.service_account).or_default();
+                let grants = accounts.entry((namespace, &grant.service_account)).or_default();
                 grants.insert(table.spec.table_name.clone(), level);
             }
             if !table.spec.grants().is_empty() {
@@ -261,10 +277,13 @@ impl Builder<'_> {
             }
         }
         let (live, spec) = (self.live, &self.cluster.spec);
-        for (account, grants) in &accounts {
-            let role = Entity::of_service_account(account);
+        for ((namespace, account), grants) in &accounts {
+            let role = match *namespace == host {
+                true => Entity::of_service_account(account),
+                false => Entity::of_guest(namespace, account),
+            };
             let layout = layout(&role, grants, live, spec);
-            let document = self.trust(&[(*account).to_owned()]);
+            let document = self.trust(namespace, &[(*account).to_owned()]);
             let live_trust = live.get(&role).and_then(|live| live.document.as_ref());
             let is_trusted = document
                 .as_ref()
@@ -329,7 +348,7 @@ impl Builder<'_> {
         self.need(&worker.object, self.provider());
         self.need(&worker.object, entity.clone());
         let settings = Settings {
-            document: self.trust(&[worker.names.deployment()]),
+            document: self.trust(&worker.names.namespace, &[worker.names.deployment()]),
             session_seconds: Some(SESSION_SECONDS.to_string()),
             inline: [("worker".to_owned(), worker.document(&self.cluster.spec))].into(),
             ..Settings::default()
@@ -346,7 +365,7 @@ impl Builder<'_> {
         let document =
             given.map(|text| self.confined(text).unwrap_or_else(|| text.clone())).or_else(|| {
                 self.need(&role.metadata, self.provider());
-                self.trust(&spec.stator.service_accounts)
+                self.trust(&StorageNames::of(self.cluster).namespace, &spec.stator.service_accounts)
             });
         let session_seconds =
             Some(spec.max_session_duration.unwrap_or(SESSION_SECONDS).to_string());
@@ -397,11 +416,11 @@ impl Builder<'_> {
     }
 
     /// `None` while the issuer is unknown.
-    fn trust(&self, accounts: &[String]) -> Option<String> {
+    fn trust(&self, namespace: &str, accounts: &[String]) -> Option<String> {
         let (issuer, names) = (self.issuer.ok()?, StorageNames::of(self.cluster));
         let subjects: Vec<String> = accounts
             .iter()
-            .map(|account| format!("system:serviceaccount:{}:{account}", names.namespace))
+            .map(|account| format!("system:serviceaccount:{namespace}:{account}"))
             .collect();
         Some(document(&json!({
             "Effect": "Allow",

@@ -15,6 +15,7 @@ use crate::{
         condition::{Condition, DATA_LOST},
         table::{DEFAULT_STORAGE_CLUSTER, Table, VanishedTable},
     },
+    names::StorageNames,
     plan::backup::ServiceBackup,
 };
 
@@ -84,14 +85,16 @@ fn message(table: &Table, record: &VanishedTable) -> String {
     } else {
         ("the operator creates no other", name.clone())
     };
-    let cluster = match table.spec.storage_cluster() {
+    let home = StorageNames::referenced(table.spec.storage_cluster(), namespace);
+    let cluster = match home.cluster.as_str() {
         DEFAULT_STORAGE_CLUSTER => String::new(),
         cluster => format!(" --cluster {cluster}"),
     };
     let remedy = match &record.backup_arn {
         Some(arn) => format!(
-            "To restore the newest backup, of {}: kubectl stator -n {namespace}{cluster} restore {target} --backup {arn}",
-            record.backup_creation_date_time.as_deref().unwrap_or("an unknown time")
+            "To restore the newest backup, of {}: kubectl stator -n {}{cluster} restore {target} --backup {arn}",
+            record.backup_creation_date_time.as_deref().unwrap_or("an unknown time"),
+            home.namespace
         ),
         None => "The cluster has no backup of it".to_owned(),
     };

@@ -56,6 +56,7 @@ pub(crate) fn converged() -> TableObservation {
         defaults: StorageClusterSpec::default(),
         service: ServiceState::Present(Box::new(orders_in_service())),
         restore: None,
+        objection: None,
         creates_default: true,
         loss: None,
         is_strict: false,

@@ -1,0 +1,115 @@
+//! Reads what the decisions about guests need: the cluster of another namespace, and the tables in it.
+
+use kube::ResourceExt as _;
+
+use super::{Context, ReconcileError, database::Database, placement::unless_forbidden};
+use crate::{
+    crd::{Reason, StorageCluster, TableSpec, guest::Guest},
+    names::StorageNames,
+    plan::{
+        Health,
+        guests::{
+            self,
+            quota::{self, Units},
+        },
+        storage_cluster::{StoragePlan, due_restore},
+        table::{LATER, ServiceState, TableObservation, TablePlan, TableStep, effective_spec},
+    },
+    service::ServiceError,
+};
+
+/// Returns the `StorageCluster` that an object of `namespace` names, if it exists and that namespace may use it.
+///
+/// This is the only way to a cluster of another namespace. A controller that does not use it stays in its own.
+pub(super) async fn cluster(
+    reference: &str,
+    namespace: &str,
+    context: &Context,
+) -> kube::Result<Option<StorageCluster>> {
+    let names = StorageNames::referenced(reference, namespace);
+    let found = context
+        .kubernetes
+        .namespaced::<StorageCluster>(&names.namespace)
+        .get_opt(&names.cluster)
+        .await;
+    if StorageNames::of_host(reference).is_none() {
+        return found;
+    }
+    // The operator may be confined to other namespaces.
+    Ok(unless_forbidden(found)?.flatten().filter(|host| guests::guest(host, namespace).is_some()))
+}
+
+/// Adds to the plan of a cluster which of its guests are admitted.
+pub(super) async fn admit(
+    cluster: &StorageCluster,
+    plan: &mut StoragePlan,
+    context: &Context,
+) -> Result<(), ReconcileError> {
+    let mut tables = Err(format!("StorageCluster {} does not serve", cluster.name_any()));
+    if guests::has_candidates(cluster)
+        && plan.health.is_available()
+        && due_restore(cluster).is_none()
+        && let Some(database) = Database::connect(cluster, context).await?
+    {
+        tables = database.tables.names().await.map_err(|error| error.to_string());
+    }
+    plan.status.guests = guests::admission(cluster, tables.as_deref().map_err(String::as_str));
+    if plan.health == Health::Synced {
+        plan.health = match &tables {
+            Err(why) if guests::health(&plan.status.guests) != Health::Synced => {
+                let message = format!("spec.guests cannot be checked yet: {why}");
+                plan.again = Some(LATER);
+                Health::Progressing { available: true, reason: Reason::Updating, message }
+            }
+            _ => guests::health(&plan.status.guests),
+        };
+    }
+    Ok(())
+}
+
+/// Takes the step out of the plan of a guest's Table if it would exceed a quota.
+///
+/// The caller holds the guest's turn until the step is done, so that two Tables do not both take what is left.
+pub(super) async fn enforce_quota(
+    guest: &Guest,
+    observed: &TableObservation,
+    plan: &mut TablePlan,
+    database: &Database,
+) {
+    let may_raise = match &plan.step {
+        TableStep::Create(_) | TableStep::Restore(_) => true,
+        TableStep::Update { change, .. } => change.may_raise_capacity(),
+        _ => false,
+    };
+    if !may_raise {
+        return;
+    }
+    let live = match &observed.service {
+        ServiceState::Present(table) => Some(&**table),
+        _ => None,
+    };
+    let spec = effective_spec(observed);
+    let refusal = async {
+        let mut names = database.tables.names().await?;
+        names.retain(|name| name.starts_with(&guest.table_prefix) && *name != spec.table_name);
+        let too_many = quota::of_tables(guest, names.len()).filter(|_| live.is_none());
+        let Some(max) = guest.max_capacity_units.filter(|_| too_many.is_none()) else {
+            return Ok(too_many);
+        };
+        let mut others = Units::default();
+        for table_name in names {
+            let other = TableSpec { table_name, ..TableSpec::default() };
+            if let Some(table) = database.tables.describe(&other).await? {
+                others = others.plus(Units::of(&table));
+            }
+        }
+        Ok::<_, ServiceError>(quota::of_capacity(max, &spec, live, others))
+    };
+    let refusal = refusal.await.unwrap_or_else(|error| {
+        let (available, message) = (live.is_some(), error.to_string());
+        Some(Health::Recoverable { available, reason: Reason::StorageUnreachable, message })
+    });
+    if let Some(health) = refusal {
+        plan.withhold(health);
+    }
+}
