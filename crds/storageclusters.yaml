@@ -454,6 +454,51 @@ spec:
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
+              guests:
+                description: Other namespaces that keep tables here. Removing one revokes its grants, and keeps its tables.
+                items:
+                  description: A namespace whose Tables, Backups and pods may name the cluster as `NAMESPACE/NAME`.
+                  properties:
+                    adoptTables:
+                      description: |-
+                        Gives the namespace the tables with this prefix that exist already. A recovered cluster needs it, and so does a `StorageCluster`
+                        that is deleted and applied again. Absent: such tables keep the guest from being admitted.
+                      type: boolean
+                    maxCapacityUnits:
+                      description: |-
+                        The most read units, and the most write units, of its tables and global indexes together. Those on demand count with their
+                        `onDemandThroughput`, which they must then set. Absent: no limit.
+                      format: int64
+                      maximum: 1000000000.0
+                      minimum: 1.0
+                      type: integer
+                    maxTables:
+                      description: 'The most tables, with those whose `Table` was deleted. Absent: only the cluster''s quota applies.'
+                      format: int32
+                      maximum: 10000.0
+                      minimum: 0.0
+                      type: integer
+                    namespace:
+                      description: The namespace.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    tablePrefix:
+                      description: The start of the names of all its tables, such as `blog.`. The namespace owns every table with such a name.
+                      maxLength: 128
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9_.-]+$
+                      type: string
+                  required:
+                  - namespace
+                  - tablePrefix
+                  type: object
+                maxItems: 200
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
               image:
                 description: 'Image of the storage nodes. Absent: the image of the operator''s version. A change restarts one node at a time.'
                 type: string
@@ -527,6 +572,33 @@ spec:
                 x-kubernetes-validations:
                 - message: the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by
                   rule: self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))
+              podSecurityContext:
+                description: The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
+                properties:
+                  fsGroup:
+                    description: 'The group that owns the volumes. Absent: 65532.'
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  runAsGroup:
+                    description: 'Their group id. Absent: 65532.'
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  runAsUser:
+                    description: 'The user id of the processes. Absent: 65532.'
+                    format: int32
+                    minimum: 1.0
+                    type: integer
+                  supplementalGroups:
+                    description: Further group ids, for example that of a shared volume for backups.
+                    items:
+                      format: int32
+                      minimum: 0.0
+                      type: integer
+                    maxItems: 64
+                    type: array
+                type: object
               priorityClassName:
                 description: Priority class of the pods.
                 type: string
@@ -749,6 +821,24 @@ spec:
                 - fieldPath: .storageClassName
                   message: 'volume.storageClassName: is fixed at creation'
                   rule: '(has(self.storageClassName) ? self.storageClassName : '''') == (has(oldSelf.storageClassName) ? oldSelf.storageClassName : '''')'
+              volumeClaimMetadata:
+                description: Further labels and annotations of the volume claims. The operator adds them after Kubernetes has created a claim.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations.
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels, such as those by which a tool selects volumes for snapshots.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by
+                      rule: self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))
+                type: object
               wording:
                 description: |-
                   Wording of error messages that DynamoDB changed in 2026. `classic`: the old one. Absent, or `current`: the new one. Caches and
@@ -826,6 +916,25 @@ spec:
                 description: The storage nodes of the annotation `stator.dev/fenced-nodes` that the operator keeps from running.
                 items:
                   type: string
+                type: array
+              guests:
+                description: Whether each of `spec.guests` is admitted.
+                items:
+                  description: Whether a guest is admitted.
+                  properties:
+                    namespace:
+                      description: The namespace.
+                      type: string
+                    problem:
+                      description: 'Why the guest is not admitted. Absent: it is.'
+                      type: string
+                    tablePrefix:
+                      description: The prefix that the operator has checked.
+                      type: string
+                  required:
+                  - namespace
+                  - tablePrefix
+                  type: object
                 type: array
               hibernatingSince:
                 description: When the operator began to follow the annotation `stator.dev/hibernation`, RFC 3339. Absent while the cluster is awake.

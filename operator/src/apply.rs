@@ -1,5 +1,6 @@
 //! All writes to Kubernetes. An object is written only when it differs, so a converged cluster causes no writes.
 
+mod claims;
 mod pods;
 
 use std::{collections::BTreeMap, fmt::Debug};

@@ -18,7 +18,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::{crd::storage_cluster::ClientService, defaults::Defaults, diff, names::FIELD_MANAGER};
+use crate::{
+    crd::storage_cluster::{ClientService, PodSecurityContext},
+    defaults::Defaults,
+    diff,
+    names::FIELD_MANAGER,
+};
 
 /// The label with the program that has created an object.
 pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
@@ -148,7 +153,10 @@ fn client_service_content(settings: &ClientService, selector: &Value, ports: &Va
 const NONROOT: u32 = 65532;
 
 /// Fits the `restricted` pod security standard.
-pub(crate) fn pod_security_context(defaults: &Defaults) -> Value {
+pub(crate) fn pod_security_context(
+    defaults: &Defaults,
+    given: Option<&PodSecurityContext>,
+) -> Value {
     let mut context = json!({
         "runAsNonRoot": true,
         "fsGroupChangePolicy": "OnRootMismatch",
@@ -160,6 +168,7 @@ pub(crate) fn pod_security_context(defaults: &Defaults) -> Value {
             json!({"runAsUser": NONROOT, "runAsGroup": NONROOT, "fsGroup": NONROOT}),
         );
     }
+    extend(&mut context, json!(given));
     context
 }
 

@@ -263,7 +263,7 @@ impl<'a> Builder<'a> {
         let mut pod = json!({
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
-            "securityContext": pod_security_context(self.defaults),
+            "securityContext": pod_security_context(self.defaults, spec.pod_security_context.as_ref()),
             // A node that stops moves its leaders away and finishes the requests that it has accepted.
             "terminationGracePeriodSeconds": 60,
             "affinity": self.affinity(rack),

@@ -215,7 +215,7 @@ fn pod(
         "serviceAccountName": names.deployment(),
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
-        "securityContext": pod_security_context(defaults),
+        "securityContext": pod_security_context(defaults, None),
         "containers": [container],
         "volumes": volumes,
     });

@@ -156,6 +156,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     if let Some(step) = plan.resize.clone() {
         resize(&step, &usable, standing, &observed, &mut plan, &keys, context).await?;
     }
+    context.kubernetes.label_claims(&names, cluster.spec.volume_claim_metadata.as_ref()).await?;
     if has_served && served.as_ref() != Some(&written.spec) {
         record_served_spec(&written.spec, &names, context).await?;
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::condition::{Condition, Progress, any_object};
 use super::security::{Audit, ClientTls};
-use super::storage_cluster::{ClientService, Volume, pod_labels};
+use super::storage_cluster::{ClientService, PodSecurityContext, Volume, pod_labels};
 
 /// Desired state of a cache cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -117,6 +117,9 @@ pub struct DaxClusterSpec {
     /// Further annotations of the pods. They override the chart's `pods.annotations`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pod_annotations: BTreeMap<String, String>,
+    /// The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod_security_context: Option<PodSecurityContext>,
     /// Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "any_objects")]
@@ -207,6 +210,7 @@ impl Default for DaxClusterSpec {
             priority_class_name: None,
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),
+            pod_security_context: None,
             env: Vec::new(),
             log_filter: None,
         }

@@ -137,6 +137,12 @@ pub struct StorageClusterSpec {
     /// Further annotations of the pods. They override the chart's `pods.annotations`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pod_annotations: BTreeMap<String, String>,
+    /// The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod_security_context: Option<PodSecurityContext>,
+    /// Further labels and annotations of the volume claims. The operator adds them after Kubernetes has created a claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume_claim_metadata: Option<ClaimMetadata>,
     /// Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "any_objects")]
@@ -196,6 +202,41 @@ impl StorageClusterSpec {
     pub fn is_strict(&self) -> bool {
         self.reconciliation.as_deref() == Some("strict")
     }
+}
+
+/// The part of a pod's security context that a platform may prescribe. The rest always fits the `restricted` standard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PodSecurityContext {
+    /// The user id of the processes. Absent: 65532.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub run_as_user: Option<i32>,
+    /// Their group id. Absent: 65532.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub run_as_group: Option<i32>,
+    /// The group that owns the volumes. Absent: 65532.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub fs_group: Option<i32>,
+    /// Further group ids, for example that of a shared volume for backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(range(min = 0)))]
+    pub supplemental_groups: Vec<i32>,
+}
+
+/// Labels and annotations of volume claims.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClaimMetadata {
+    /// Labels, such as those by which a tool selects volumes for snapshots.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "pod_labels")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The Service that clients use.
@@ -416,6 +457,8 @@ impl Default for StorageClusterSpec {
             priority_class_name: None,
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),
+            pod_security_context: None,
+            volume_claim_metadata: None,
             env: Vec::new(),
             read_leases: None,
             throttling: None,

@@ -8,7 +8,7 @@ use stator_operator::{
     names::{DISPOSABLE_VOLUMES_ANNOTATION, HIBERNATION_ANNOTATION},
 };
 
-use crate::world::{DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World};
+use crate::world::{CLAIMS, DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World};
 
 const RACK_A: &str = "default-storage-a";
 const CACHE: &str = "default-dax";
@@ -251,4 +251,30 @@ async fn a_typo_in_a_field_without_a_schema_gets_one_warning() {
     let warnings =
         world.api.warnings().into_iter().filter(|[_, reason, _]| reason == "InvalidField");
     assert_eq!(warnings.count(), 2);
+}
+
+#[tokio::test]
+async fn pods_get_the_ids_and_claims_the_labels_of_their_spec() {
+    let world = World::new();
+    world.bring_up().await;
+    for cluster in [STORAGE, DAX] {
+        world.api.change(cluster, json!({"spec": {"podSecurityContext": {"runAsUser": 1000}}}));
+    }
+    let metadata = json!({"labels": {"team": "data"}});
+    world.api.change(STORAGE, json!({"spec": {"volumeClaimMetadata": metadata}}));
+    world.pass().await;
+    for set in [RACK_A, CACHE] {
+        let context = &template(&world, set)["spec"]["securityContext"];
+        assert_eq!([&context["runAsUser"], &context["fsGroup"]], [1000, 65532]);
+    }
+    let claim = format!("{CLAIMS}data-default-storage-a-0");
+    assert_eq!(world.api.get(&claim).unwrap()["metadata"]["labels"]["team"], "data");
+    let is_written = async || {
+        world.api.take_writes();
+        world.pass().await;
+        world.api.take_writes().contains(&format!("PATCH {claim}"))
+    };
+    assert!(!is_written().await);
+    world.api.change(STORAGE, json!({"spec": {"volumeClaimMetadata": null}}));
+    assert!(is_written().await);
 }

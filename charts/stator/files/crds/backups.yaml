@@ -74,11 +74,11 @@ spec:
                 properties:
                   storageCluster:
                     description: |-
-                      The `StorageCluster` of this namespace that holds the table. Absent: that of the `Table` object with this `tableName`, and
-                      `default` if there is none.
-                    maxLength: 40
+                      The `StorageCluster` that holds the table, as `NAME` or `NAMESPACE/NAME`. Absent: that of the `Table` object with this
+                      `tableName`, and `default` if there is none.
+                    maxLength: 104
                     minLength: 1
-                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                     type: string
                   verify:
                     description: Restore the backup into a table of its own for a check, and delete that table again. It can be asked for at any time.

@@ -145,6 +145,33 @@ spec:
                 x-kubernetes-validations:
                 - message: the operator sets the labels stator.dev/* and app.kubernetes.io/name, component and managed-by
                   rule: self.all(k, !k.matches('^(stator[.]dev/|app[.]kubernetes[.]io/(name|component|managed-by)$)'))
+              podSecurityContext:
+                description: The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
+                properties:
+                  fsGroup:
+                    description: 'The group that owns the volumes. Absent: 65532.'
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  runAsGroup:
+                    description: 'Their group id. Absent: 65532.'
+                    format: int32
+                    minimum: 0.0
+                    type: integer
+                  runAsUser:
+                    description: 'The user id of the processes. Absent: 65532.'
+                    format: int32
+                    minimum: 1.0
+                    type: integer
+                  supplementalGroups:
+                    description: Further group ids, for example that of a shared volume for backups.
+                    items:
+                      format: int32
+                      minimum: 0.0
+                      type: integer
+                    maxItems: 64
+                    type: array
+                type: object
               priorityClassName:
                 description: Priority class of the pods.
                 type: string

@@ -602,10 +602,12 @@ spec:
                               message: 'restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table''s changes'
                               rule: '!(has(self.backup) && has(self.restoreDateTime))'
                           storageCluster:
-                            description: 'The `StorageCluster` of this namespace that holds the table. Cannot be changed. Absent: `default`.'
-                            maxLength: 40
+                            description: |-
+                              The `StorageCluster` that holds the table: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Cannot be changed.
+                              Absent: `default`.
+                            maxLength: 104
                             minLength: 1
-                            pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                            pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                             type: string
                         type: object
                       streamSpecification:

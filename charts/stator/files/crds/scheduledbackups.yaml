@@ -99,10 +99,10 @@ spec:
                 - message: 'schedule: needs five cron fields, such as 0 2 * * *'
                   rule: self.startsWith('@') || self.trim().split(' ').filter(f, f != '').size() == 5
               storageCluster:
-                description: 'The `StorageCluster` of this namespace that holds the tables. Absent: `default`.'
-                maxLength: 40
+                description: 'The `StorageCluster` that holds the tables, as `NAME` or `NAMESPACE/NAME`. Absent: `default`.'
+                maxLength: 104
                 minLength: 1
-                pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                 type: string
               suspend:
                 description: While it is true, the operator makes no backups and removes none. Afterwards it makes up for the last run that was missed.

@@ -33,7 +33,7 @@ pub(super) fn pod(
         "automountServiceAccountToken": true,
         "topologySpreadConstraints": spread(&names),
         "enableServiceLinks": false,
-        "securityContext": pod_security_context(defaults),
+        "securityContext": pod_security_context(defaults, spec.pod_security_context.as_ref()),
         // 10 s until clients no longer use the pod, 20 s for their last requests, and some to spare.
         "terminationGracePeriodSeconds": 45,
         "containers": [container(cluster, upstream, defaults)?],
