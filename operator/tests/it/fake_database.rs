@@ -43,6 +43,8 @@ pub(crate) struct FakeDatabase {
 #[derive(Default)]
 struct State {
     tables: BTreeMap<String, ServiceTable>,
+    /// Number of tables so far, with the deleted ones.
+    created: usize,
     cluster: Option<ClusterView>,
     drained: Vec<String>,
     /// With the names of their tables, the oldest first.
@@ -274,8 +276,10 @@ impl TableService for FakeDatabase {
         spec: &'a TableSpec,
     ) -> BoxFuture<'a, Result<ServiceTable, ServiceError>> {
         Box::pin(async move {
+            let mut state = self.state.lock();
+            state.created += 1;
             let table = ServiceTable {
-                table_id: "table-1".to_owned(),
+                table_id: format!("table-{}", state.created),
                 arn: format!("arn:aws:dynamodb:us-east-1:000000000000:table/{}", spec.table_name),
                 status: "ACTIVE".to_owned(),
                 key_schema: spec.key_schema.clone(),
@@ -285,7 +289,7 @@ impl TableService for FakeDatabase {
                 on_demand_throughput: spec.on_demand_throughput.clone(),
                 ..ServiceTable::default()
             };
-            self.state.lock().tables.insert(spec.table_name.clone(), table.clone());
+            state.tables.insert(spec.table_name.clone(), table.clone());
             Ok(table)
         })
     }

@@ -90,3 +90,13 @@ async fn under_strict_a_new_restore_is_a_decision_and_an_old_one_is_none() {
     world.check(TABLE, "TableLost", true);
     assert_eq!(world.database.restores().len(), 1);
 }
+
+#[tokio::test]
+async fn a_table_that_turns_up_again_was_not_lost() {
+    let world = after_a_loss(None).await;
+    world.pass().await;
+    assert!(world.shows_loss());
+    world.database.change_table("orders", |table| table.table_id = "table-1".to_owned());
+    world.pass().await;
+    assert!(!world.shows_loss());
+}

@@ -55,8 +55,10 @@ pub(super) fn record(observed: &TableObservation) -> Option<VanishedTable> {
                 backup_creation_date_time: backup.clone().and_then(|it| it.creation_date_time),
             })
         }
-        // Only a person can have brought this table back.
-        (None, ServiceState::Present(_)) => before.filter(|before| before.replaced),
+        // A person has brought the table back, or a node with an outdated catalog had missed it.
+        (None, ServiceState::Present(found)) => {
+            before.filter(|before| before.replaced && before.table_id != found.table_id)
+        }
         (None, ServiceState::Missing) if restore::is_new(table) => None,
         (None, _) => before,
     };
