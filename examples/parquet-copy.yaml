@@ -18,4 +18,6 @@ spec:
       endpoint: http://minio.minio.svc:9000
       credentialsSecretName: lake
       format: PARQUET
+      # Keeps queries fast, and deletes the older history. Remove it to keep all versions.
+      retireAfterSeconds: 300
       columns: [{name: total, type: "decimal:2"}]

@@ -58,7 +58,7 @@ fn one() -> i32 {
 #[x_kube(validation = Rule::new("!has(self.index) || self.methods == ['GET']").message("an index has only the method GET"))]
 pub struct RestRoute {
     /// The path, such as `/orders`. The values of the key follow it.
-    #[schemars(length(max = 255), regex(pattern = r"^(/[-a-zA-Z0-9_]+)+$"))]
+    #[schemars(length(max = 255), regex(pattern = r"^(/[.]*[-a-zA-Z0-9_][-a-zA-Z0-9_.]*)+$"))]
     pub path: String,
     /// A `Table` of this namespace.
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
@@ -74,6 +74,10 @@ pub struct RestRoute {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("additionalProperties" = {"type": "string", "enum": ["S", "N", "B", "SS", "NS", "BS", "BOOL", "L", "M"]}))]
     pub types: BTreeMap<String, String>,
+    /// The only attributes beside the key that the route shows and changes. Absent: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 99), inner(length(min = 1, max = 255)), extend("x-kubernetes-list-type" = "set"))]
+    pub attributes: Option<Vec<String>>,
 }
 
 /// Observed state of the gateway.

@@ -98,6 +98,10 @@ pub struct FilesTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 248), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub columns: Option<Vec<Column>>,
+    /// Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub retire_after_seconds: Option<i32>,
 }
 
 /// A column of Parquet files.

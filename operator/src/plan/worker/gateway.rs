@@ -78,8 +78,13 @@ fn completed(route: &RestRoute, table: &TableSpec) -> Result<Value, &'static str
         }
     }
     let key = Vec::from_iter(key.iter().map(|element| &element.attribute_name));
-    let RestRoute { path, index, methods, .. } = route;
-    Ok(
-        json!({"path": path, "table": table.table_name, "index": index, "key": key, "methods": methods, "types": types}),
-    )
+    let RestRoute { path, index, methods, attributes, .. } = route;
+    let is_shown = |name: &String| attributes.as_ref().is_none_or(|listed| listed.contains(name));
+    types.retain(|name, _| key.contains(&name) || is_shown(name));
+    let mut config = json!({"path": path, "table": table.table_name, "index": index, "key": key, "methods": methods, "types": types});
+    // A gateway of release 0.4 refuses this member, even if it is null.
+    if let (Some(config), Some(listed)) = (config.as_object_mut(), attributes) {
+        config.insert("attributes".to_owned(), json!(listed));
+    }
+    Ok(config)
 }
