@@ -122,6 +122,7 @@ async fn a_revocation_holds_while_iam_refuses_every_new_document() {
     let world = world().await;
     (0..20).for_each(|number| world.apply_granted(number, &long(number)));
     world.access_pass().await;
+    assert_eq!(world.allowed("GetItem").len(), 20);
     world.refuse_in_iam(&["PutRolePolicy", "CreatePolicyVersion", "CreatePolicy"]);
     // One is in the inline policies, and the other in an overflow policy.
     for number in [10, 9] {
@@ -132,7 +133,7 @@ async fn a_revocation_holds_while_iam_refuses_every_new_document() {
     assert_eq!(world.settled(&path(11)).await, "Refused");
     world.refuse_in_iam(&[]);
     world.access_pass().await;
-    assert_eq!(world.allowed("PutItem").len(), 18);
+    assert_eq!((world.allowed("GetItem").len(), world.allowed("PutItem").len()), (18, 18));
 }
 
 #[tokio::test]
