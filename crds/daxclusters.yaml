@@ -101,6 +101,11 @@ spec:
                 - strong
                 - eventual
                 type: string
+              freshQueries:
+                description: |-
+                  Let a Query of a table or a local index see every write that was acknowledged through the cache. A miss then costs a strongly
+                  consistent read. Absent: false.
+                type: boolean
               image:
                 description: 'Image of the cache nodes. Absent: the image of the operator''s version.'
                 type: string

@@ -66,6 +66,15 @@ spec:
                 items:
                   description: The path of one table or index.
                   properties:
+                    attributes:
+                      description: 'The only attributes beside the key that the route shows and changes. Absent: all.'
+                      items:
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      maxItems: 99
+                      type: array
+                      x-kubernetes-list-type: set
                     index:
                       description: A secondary index of that `Table`, to query in its place.
                       maxLength: 255
@@ -84,7 +93,7 @@ spec:
                     path:
                       description: The path, such as `/orders`. The values of the key follow it.
                       maxLength: 255
-                      pattern: ^(/[-a-zA-Z0-9_]+)+$
+                      pattern: ^(/[.]*[-a-zA-Z0-9_][-a-zA-Z0-9_.]*)+$
                       type: string
                     table:
                       description: A `Table` of this namespace.

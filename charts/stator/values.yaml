@@ -172,5 +172,7 @@ daxCluster:
     memory: 256Mi
     itemTTL: 5m
     queryTTL: 5m
+    # Whether a Query sees every write through the cache. A miss then costs a strongly consistent read.
+    freshQueries: true
     volume:
       size: 1Gi

@@ -92,7 +92,8 @@ pub struct DefaultDaxCluster {
 
 impl Default for DefaultDaxCluster {
     fn default() -> Self {
-        Self { enabled: true, spec: DaxClusterSpec::default() }
+        let spec = DaxClusterSpec { fresh_queries: Some(true), ..DaxClusterSpec::default() };
+        Self { enabled: true, spec }
     }
 }
 

@@ -70,6 +70,10 @@ pub struct DaxClusterSpec {
     /// without a stream are cached as usual.
     #[serde(default)]
     pub coherent: bool,
+    /// Let a Query of a table or a local index see every write that was acknowledged through the cache. A miss then costs a strongly
+    /// consistent read. Absent: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fresh_queries: Option<bool>,
     /// The DynamoDB endpoint behind the cache. Absent: the storage cluster of the same name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
@@ -197,6 +201,7 @@ impl Default for DaxClusterSpec {
             query_ttl: default_ttl(),
             fill_consistency: default_fill_consistency(),
             coherent: false,
+            fresh_queries: None,
             upstream: None,
             tls: ClientTls::default(),
             service: None,

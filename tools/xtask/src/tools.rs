@@ -35,7 +35,18 @@ pub(crate) const LINTERS: [Needed; 2] = [
 ];
 
 /// The Python that `ruff.toml` holds for.
-const PYTHON: [&str; 4] = ["examples", "tests/dax/test_budget.py", "tests/src", "tests/tools"];
+const PYTHON: [&str; 10] = [
+    "examples",
+    "tests/dax/caches.py",
+    "tests/dax/test_budget.py",
+    "tests/dax/test_freshness.py",
+    "tests/dax/test_lease_table.py",
+    "tests/dax/test_memory.py",
+    "tests/dax/test_roles.py",
+    "tests/dax/test_stalls.py",
+    "tests/src",
+    "tests/tools",
+];
 /// Each group is one run of mypy, because two folders have a `conftest` module.
 const TYPED_PYTHON: [&[&str]; 2] = [
     &[

@@ -136,6 +136,11 @@ spec:
                             maxLength: 64
                             minLength: 1
                             type: string
+                          retireAfterSeconds:
+                            description: 'Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted.'
+                            format: int32
+                            minimum: 0.0
+                            type: integer
                           tlsSecretName:
                             description: A Secret with `ca.crt`.
                             maxLength: 253
@@ -382,6 +387,11 @@ spec:
                         maxLength: 64
                         minLength: 1
                         type: string
+                      retireAfterSeconds:
+                        description: 'Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted.'
+                        format: int32
+                        minimum: 0.0
+                        type: integer
                       tlsSecretName:
                         description: A Secret with `ca.crt`.
                         maxLength: 253

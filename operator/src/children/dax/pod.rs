@@ -151,6 +151,10 @@ fn environment(cluster: &DaxCluster, upstream: &ResolvedUpstream) -> Vec<Value> 
     if let Some(filter) = &cluster.spec.log_filter {
         environment.push(json!({"name": "STATOR_LOG_FILTER", "value": filter}));
     }
+    // Not a flag, because an image of release 0.4 would not start with it.
+    if cluster.spec.fresh_queries == Some(true) {
+        environment.push(json!({"name": "STATOR_FRESH_QUERIES", "value": "true"}));
+    }
     if let Some(wording) = &upstream.wording {
         environment.push(json!({"name": "STATOR_WORDING", "value": wording}));
     }

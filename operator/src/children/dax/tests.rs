@@ -64,6 +64,21 @@ fn any_endpoint_can_be_the_upstream() {
 }
 
 #[test]
+fn queries_are_fresh_in_a_new_default_cluster_and_not_in_an_existing_one() {
+    let is_fresh = |spec| {
+        let mut dax = dax("default");
+        dax.spec = spec;
+        let upstream = resolve(&dax, Some(&storage("default"))).unwrap();
+        let children = children(&dax, &upstream, &Defaults::default()).unwrap();
+        let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
+        let variables = set.body["spec"]["template"]["spec"]["containers"][0]["env"].as_array();
+        variables.unwrap().contains(&json!({"name": "STATOR_FRESH_QUERIES", "value": "true"}))
+    };
+    assert!(is_fresh(Defaults::default().dax_cluster.spec));
+    assert!(!is_fresh(serde_json::from_value(json!({})).unwrap()));
+}
+
+#[test]
 fn the_coherent_mode_is_a_flag() {
     for coherent in [false, true] {
         let mut dax = dax("default");

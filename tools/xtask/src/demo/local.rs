@@ -118,7 +118,7 @@ fn print_endpoints(addresses: &Addresses, manifest: &Path) {
     println!("  cache          http://{cache}, for DAX clients dax://{cache}");
     println!("  metrics        http://{}/metrics http://{cache_ops}/metrics", first.ops);
     println!(
-        "for an AWS SDK or the AWS CLI, through the cache (a Query or Scan there can miss writes for five minutes):"
+        "for an AWS SDK or the AWS CLI, through the cache (a Scan there can miss writes for five minutes):"
     );
     for (name, value) in client_environment(cache) {
         println!("  export {name}={value}");

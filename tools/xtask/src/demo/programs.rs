@@ -104,7 +104,8 @@ impl<'a> Programs<'a> {
         let mut command = local_command(&program_path(self.profile, "dax-proxy"), &first.api);
         command
             .args(["dev", "--upstream", &format!("http://{}", first.api), "--listen", cache])
-            .args(["--ops-listen", cache_ops, "--peer-listen", cache_peers, "--data-dir"])
+            .args(["--ops-listen", cache_ops, "--peer-listen", cache_peers])
+            .args(["--fresh-queries", "--data-dir"])
             .arg(self.folder.join("cache"));
         // It stops first, so that it can finish its requests to the storage node.
         let child = OwnedChild::start_logged("cache", &mut command, self.log("cache"))?;
