@@ -45,6 +45,12 @@ fn plain_cargo_test_covers_every_product_crate() {
     let left_out = members.difference(&default).filter_map(|line| line.split(' ').next());
     assert_eq!(
         left_out.collect::<Vec<_>>(),
-        ["stator-storage-node-frozen", "stator-storage-node-layers", "stator-tests", "xtask"]
+        [
+            "stator-storage-node-frozen",
+            "stator-storage-node-layers",
+            "stator-tests",
+            "stator-workloads",
+            "xtask"
+        ]
     );
 }
