@@ -1,4 +1,4 @@
-"""`stator raise-formats`, `backup-store` and `trim-stream`. The commands that need several nodes are in test_cli_cluster.py."""
+"""`stator raise-formats`, `backup-store` and `trim-stream`. Commands for several nodes are in test_cli_cluster.py."""
 
 import os
 import pathlib
