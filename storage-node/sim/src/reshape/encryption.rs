@@ -59,6 +59,8 @@ fn the_sweep_keeps_timestamps_and_records_no_change() {
         for at in 0..3 {
             nodes.restart_with_keys(at, &[[1; 32]]).await;
         }
+        // After a crash the catalog is empty until the log is applied, and so has no plain table either.
+        nodes.table(NAME).await;
         nodes.eventually("swept", || is_swept(&nodes)).await;
         sleep(Duration::from_secs(1)).await;
         for node in &nodes.nodes {
