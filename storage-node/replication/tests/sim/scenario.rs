@@ -360,7 +360,7 @@ fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
-    caught(Bug::ForgottenPromise, "invariant 2", 1);
+    caught(Bug::ForgottenPromise, "invariant 2", 4);
 }
 
 #[test]
@@ -378,5 +378,5 @@ fn a_replica_that_differs_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_log_without_a_watermark_is_caught() {
-    caught(Bug::NoWatermark, "invariant 9", 0);
+    caught(Bug::NoWatermark, "invariant 9", 1);
 }

@@ -438,5 +438,5 @@ fn a_copy_without_the_last_writes_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked, 2);
+    is_caught(Fault::HandedOverLocked, 22);
 }

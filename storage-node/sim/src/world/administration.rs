@@ -268,5 +268,5 @@ fn the_findings_lead_to_the_new_machine_of_a_dead_node() {
 #[ignore = "cargo xtask test --extended"]
 fn a_status_that_hides_a_stuck_recovery_window_is_caught() {
     faults::set(Some(Fault::FutureIgnored));
-    assert_caught(4, 0..20, |seed| simulate(history(seed, Some(&[Mishap::AllClocks]))).is_err());
+    assert_caught(5, 0..20, |seed| simulate(history(seed, Some(&[Mishap::AllClocks]))).is_err());
 }
