@@ -187,7 +187,7 @@ impl StorageNames {
         format!("{}-client", self.cluster)
     }
 
-    /// The same in a guest's namespace, with the CA. The name of no cluster there has a dot.
+    /// ConfigMap with the client settings and the CA in a guest's namespace. The dot keeps it apart from the guest's own clusters.
     pub fn guest_settings(&self) -> String {
         format!("{}.{}", self.namespace, self.client_settings())
     }

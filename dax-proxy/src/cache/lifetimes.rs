@@ -28,7 +28,7 @@ const IGNORED_BEYOND_SECONDS: f64 = 5.0 * 365.0 * 86_400.0;
 /// Doubted keys that are remembered. With more of them, every key is doubted.
 const DOUBTS_MAX: usize = 65_536;
 
-/// Means that an entry does not end, in a number of milliseconds.
+/// The number of milliseconds that stands for an entry without expiry.
 const NEVER: u32 = u32::MAX;
 
 /// The settings of one table that limit the life of its entries. A hit reads them without a lock.

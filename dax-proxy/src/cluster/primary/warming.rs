@@ -15,7 +15,7 @@ const WARM_BYTES: usize = 256 * 1024;
 /// The pause while the queue is full.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// How far the warming of one session has come.
+/// The progress of warming one replica's session.
 #[derive(Default)]
 pub(super) struct Warming {
     asked: watch::Sender<Asked>,

@@ -27,7 +27,7 @@ const SESSION_SECONDS: i32 = 3600;
 /// The objects of one storage cluster, the oldest first.
 #[derive(Debug, Default)]
 pub struct Objects {
-    /// Also those without grants, whose last revocation may still be due.
+    /// The `Table` objects, including those without grants: their last revocation may still be due.
     pub tables: Vec<Table>,
     /// The `Role` objects. Each asks for an IAM role.
     pub roles: Vec<Role>,
