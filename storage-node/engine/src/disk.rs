@@ -5,7 +5,6 @@
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use crate::lsm::{self, LsmEngine};
 use crate::tree::files::io_error;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    FjallEngine, IsCold, Keyspace, Sample, ScanIterator, WriteBatch,
+    FjallEngine, IsCold, Keyspace, Sample, ScanIterator, Space, WriteBatch,
 };
 
 const WRITERS_END_WITHIN: Duration = Duration::from_millis(100);
@@ -42,7 +41,7 @@ pub struct DiskEngine {
     fjall: RwLock<Option<Arc<FjallEngine>>>,
     /// Fjall's writers share this, and a conversion holds it alone. It tells whether fjall may still be written.
     is_writable: RwLock<bool>,
-    is_short: AtomicBool,
+    space: Mutex<Space>,
     /// The converted store, until its last reader has gone.
     retired: Mutex<Option<Arc<FjallEngine>>>,
     watches: Watches,
@@ -65,7 +64,7 @@ impl DiskEngine {
             trees: OnceLock::new(),
             fjall: RwLock::default(),
             is_writable: RwLock::new(true),
-            is_short: AtomicBool::new(false),
+            space: Mutex::default(),
             retired: Mutex::default(),
             watches: Watches::default(),
         };
@@ -275,7 +274,7 @@ impl Engine for DiskEngine {
             if !self.convert(&fjall)? {
                 return Ok(false);
             }
-            self.serving().set_short_of_room(self.is_short.load(Ordering::SeqCst));
+            self.serving().set_space(self.space());
             *retired = self.fjall.write().take();
         }
         if let Some(store) = retired.take_if(|store| Arc::strong_count(store) == 1) {
@@ -303,13 +302,17 @@ impl Engine for DiskEngine {
         dropped
     }
 
-    fn set_short_of_room(&self, is_short: bool) {
-        self.is_short.store(is_short, Ordering::SeqCst);
-        self.serving().set_short_of_room(is_short);
+    fn set_space(&self, space: Space) {
+        *self.space.lock() = space;
+        self.serving().set_space(space);
     }
 
-    fn is_short_of_space(&self) -> bool {
-        self.is_short.load(Ordering::SeqCst)
+    fn space(&self) -> Space {
+        *self.space.lock()
+    }
+
+    fn is_reclaiming(&self) -> bool {
+        self.serving().is_reclaiming()
     }
 
     fn sample(&self, keyspace: Keyspace) -> Result<Vec<Sample>, EngineError> {

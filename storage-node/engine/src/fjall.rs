@@ -437,7 +437,8 @@ impl Engine for FjallEngine {
         reclaim::settle(&self.database, &self.keyspaces, &self.writing)
     }
 
-    fn set_short_of_room(&self, is_short: bool) {
+    fn set_space(&self, space: crate::Space) {
+        let is_short = space == crate::Space::Short;
         self.reclaimer.set_short(is_short);
     }
 

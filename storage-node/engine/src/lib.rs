@@ -195,9 +195,34 @@ fn check_key(key: &[u8]) -> Result<(), EngineError> {
 pub type ScanIterator<'a> =
     Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineError>> + Send + 'a>;
 
+/// One step of [`EngineSnapshot::walk_items`].
+#[derive(Debug)]
+pub enum Step {
+    /// A key and its value.
+    Row(Bytes, Bytes),
+    /// The step has passed only deleted rows. The caller should yield before the next one.
+    Skipped,
+}
+
+/// The steps of a walk, or the error at which it stopped.
+pub type Steps<'a> = Box<dyn Iterator<Item = Result<Step, EngineError>> + Send + 'a>;
+
+/// How much free space the engine's disk has.
+#[derive(Copy, Clone, Debug, Default, Eq, PartialEq)]
+pub enum Space {
+    /// Background work keeps to its budget.
+    #[default]
+    Ample,
+    /// Little is free beyond the disk reserve. The engine tolerates less garbage, and removes it without pauses.
+    Tight,
+    /// Less than the reserve is free. The engine removes nearly all garbage.
+    Short,
+}
+
 /// An embedded store of a few ordered maps.
 ///
-/// All methods may block on disk. Callers on an async runtime keep the work between two awaits small.
+/// All methods may block on disk. From format level 4 on, a read that waits for the disk first hands the runtime's other tasks to
+/// another thread (ADR 0086). Callers on an async runtime keep the work between two awaits small.
 pub trait Engine: Send + Sync + 'static {
     /// The newest value of `key`.
     ///
@@ -329,11 +354,16 @@ pub trait Engine: Send + Sync + 'static {
     /// Names the items that are rarely read, so that they do not push others out of the cache. A scan goes by its lower bound.
     fn set_cold(&self, _is_cold: IsCold) {}
 
-    /// Tells the engine whether the disk is short of room. If it is, the engine first of all frees the space of deleted rows.
-    fn set_short_of_room(&self, _is_short: bool) {}
+    /// Tells the engine how urgent it is to free the space of deleted and overwritten rows.
+    fn set_space(&self, _space: Space) {}
 
-    /// Returns what [`Engine::set_short_of_room`] has last said.
-    fn is_short_of_space(&self) -> bool {
+    /// Returns what [`Engine::set_space`] has last said.
+    fn space(&self) -> Space {
+        Space::Ample
+    }
+
+    /// Whether compactions are freeing the space of deleted and overwritten rows, because these have exceeded their limit.
+    fn is_reclaiming(&self) -> bool {
         false
     }
 
@@ -401,6 +431,18 @@ pub trait EngineSnapshot: Send + Sync {
         upper: Bound<&[u8]>,
         direction: Direction,
     ) -> ScanIterator<'_>;
+
+    /// As [`Self::scan`] of [`Keyspace::Items`], for a request. Each step does bounded work, however many deleted rows it meets.
+    /// The engine remembers long ranges of deleted rows, so that the next walk jumps over them.
+    fn walk_items(
+        &self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> Steps<'_> {
+        let rows = self.scan(Keyspace::Items, lower, upper, direction);
+        Box::new(rows.map(|row| row.map(|(key, value)| Step::Row(key, value))))
+    }
 
     /// Promises to read only the rows of [`Keyspace::Items`] in `ranges` from now on, and each only once.
     /// The view then releases the other files of that keyspace, and its reads bypass the main cache.

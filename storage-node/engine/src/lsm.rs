@@ -6,9 +6,11 @@
 //! Reads and writes never wait for a sync. They use a [`view::View`], which [`flush`] and
 //! [`compact`] replace when their files are durable.
 
+mod blocks;
 mod compact;
 mod compactor;
 mod cut;
+mod empty_ranges;
 mod flush;
 mod garbage;
 mod ingest;
@@ -17,10 +19,12 @@ mod memtable;
 mod merge;
 mod output;
 mod plan;
+mod reader;
 mod state;
 mod tables;
 mod trees;
 mod view;
+mod walk;
 
 use std::ops::Bound;
 use std::path::Path;
@@ -38,7 +42,7 @@ use crate::tree::files::io_error;
 use crate::tree::verify;
 use crate::{
     Budget, Direction, Engine, EngineError, EngineFile, EngineOptions, EngineSnapshot, FileState,
-    IsCold, Keyspace, Sample, ScanIterator, WriteBatch, is_empty_range,
+    IsCold, Keyspace, Sample, ScanIterator, Space, WriteBatch, is_empty_range,
 };
 
 /// A larger batch would hold up the caller's thread for more than a fraction of a millisecond.
@@ -176,8 +180,12 @@ impl Engine for LsmEngine {
         self.trees.drop_range(&self.core, keyspace, (lower, upper))
     }
 
-    fn set_short_of_room(&self, is_short: bool) {
-        self.core.set_short(is_short);
+    fn set_space(&self, space: Space) {
+        self.core.set_space(space);
+    }
+
+    fn is_reclaiming(&self) -> bool {
+        self.core.is_reclaiming()
     }
 
     fn sample(&self, keyspace: Keyspace) -> Result<Vec<Sample>, EngineError> {

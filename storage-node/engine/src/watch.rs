@@ -12,7 +12,7 @@ use crate::{KeyBounds, Keyspace, WriteBatch, is_empty_range};
 /// What a remembered key needs beside its bytes.
 const KEY_OVERHEAD_BYTES: usize = 48;
 
-/// The watches of one engine.
+/// The watches of one engine, in the order of their lower bounds. A node has one for each partition with TTL that it leads.
 #[derive(Default)]
 pub struct Watches(RwLock<Vec<Watched>>);
 
@@ -21,6 +21,8 @@ pub struct Watch(Arc<Mutex<Written>>);
 
 struct Watched {
     range: (Bound<Bytes>, Bound<Bytes>),
+    /// The greatest upper bound of this watch and all before it. `None` if one is unbounded.
+    reach: Option<Bytes>,
     written: Weak<Mutex<Written>>,
 }
 
@@ -46,7 +48,13 @@ impl Watches {
         let range = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
         let mut all = self.0.write();
         all.retain(|watched| watched.written.strong_count() > 0);
-        all.push(Watched { range, written: Arc::downgrade(&written) });
+        let at = all.partition_point(|watched| key_of(&watched.range.0) <= key_of(&range.0));
+        all.insert(at, Watched { range, reach: None, written: Arc::downgrade(&written) });
+        let mut reach = Some(Bytes::new());
+        for watched in all.iter_mut() {
+            reach = reach.zip(key_of(&watched.range.1)).map(|(one, other)| one.max(other.clone()));
+            watched.reach.clone_from(&reach);
+        }
         Watch(written)
     }
 
@@ -74,6 +82,22 @@ impl Watch {
     }
 }
 
+fn key_of(bound: &Bound<Bytes>) -> Option<&Bytes> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => Some(key),
+        Bound::Unbounded => None,
+    }
+}
+
+/// Returns the watches whose range has `key`.
+fn around<'a>(all: &'a [Watched], key: &'a Bytes) -> impl Iterator<Item = &'a Watched> {
+    let begun = all.partition_point(|watched| key_of(&watched.range.0) <= Some(key));
+    let reaches = move |watched: &&Watched| watched.reach.as_ref().is_none_or(|reach| reach >= key);
+    let is_open = |watched: &&Watched| watched.written.strong_count() > 0;
+    let candidates = all.iter().take(begun).rev().take_while(reaches).filter(is_open);
+    candidates.filter(|watched| watched.range.contains(key))
+}
+
 impl Watched {
     fn bounds(&self) -> KeyBounds<'_> {
         (self.range.0.as_ref().map(AsRef::as_ref), self.range.1.as_ref().map(AsRef::as_ref))
@@ -83,13 +107,11 @@ impl Watched {
 impl Writing<'_> {
     /// Adds the keys of a batch.
     pub(crate) fn batch(mut self, batch: &WriteBatch) -> Self {
-        for watched in self.watched.iter() {
-            for write in batch.writes() {
-                if write.keyspace == Keyspace::Items && watched.range.contains(&write.key) {
-                    // A copy, because the key may share the memory of a whole log entry.
-                    self.reports
-                        .push((watched.written.clone(), Some(Bytes::copy_from_slice(&write.key))));
-                }
+        for write in batch.writes().iter().filter(|write| write.keyspace == Keyspace::Items) {
+            for watched in around(&self.watched, &write.key) {
+                // A copy, because the key may share the memory of a whole log entry.
+                self.reports
+                    .push((watched.written.clone(), Some(Bytes::copy_from_slice(&write.key))));
             }
         }
         self
@@ -128,6 +150,25 @@ impl Drop for Writing<'_> {
 mod tests {
     use super::*;
     use crate::{DiskEngine, Engine, EngineOptions, Journal};
+
+    #[test]
+    fn every_watch_around_a_key_hears_of_it_however_the_ranges_overlap() {
+        let keys = [b"b", b"d", b"f"].map(|key| &key[..]);
+        let bounds = keys.into_iter().flat_map(|key| [Bound::Included(key), Bound::Excluded(key)]);
+        let bounds = Vec::from_iter(bounds.chain([Bound::Unbounded]));
+        let ranges = bounds.iter().flat_map(|lower| bounds.iter().map(|upper| (*lower, *upper)));
+        let (watches, ranges) = (Watches::default(), Vec::from_iter(ranges));
+        let all = Vec::from_iter(ranges.iter().map(|range| watches.watch(*range, 100)));
+        for key in b'a'..=b'g' {
+            let mut batch = WriteBatch::new();
+            batch.delete(Keyspace::Items, vec![key]);
+            drop(watches.begin().batch(&batch));
+            for (range, watch) in ranges.iter().zip(&all) {
+                let is_within = RangeBounds::<[u8]>::contains(range, &[key][..]);
+                assert_eq!(watch.take(100).unwrap().len(), usize::from(is_within), "{range:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_watch_hears_of_every_kind_of_write_in_its_range() {

@@ -215,7 +215,7 @@ async fn a_compaction_that_does_not_fit_ends_early_and_succeeds_after_more_delet
     let files = || tables.read_dir().unwrap().count();
     let long_ago = std::time::SystemTime::UNIX_EPOCH;
     std::fs::File::open(&tables).unwrap().set_modified(long_ago).unwrap();
-    engine.set_short_of_room(true);
+    engine.set_space(stator_engine::Space::Short);
     eventually("rid of the compaction's output", || async {
         tables.metadata().unwrap().modified().unwrap() != long_ago && files() == 2
     })

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use stator_admin_api::DiskStatus;
-use stator_engine::Engine;
+use stator_engine::{Engine, Space};
 use stator_kit::task::TaskOwner;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -37,6 +37,12 @@ const RESERVE_SHARE: u64 = 16;
 const RESERVE_BYTES_MIN: u64 = 32 << 20;
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
 
+/// The margin of a disk is this part of it, or else [`MARGIN_BYTES_MAX`].
+const MARGIN_PART: u64 = 10;
+const MARGIN_BYTES_MAX: u64 = 4 << 30;
+/// The space that a few flushes and segments of the log take.
+const STEPS_BYTES: u64 = 256 << 20;
+
 /// The room that a start needs: two segments of the log, and a little for everything else.
 const START_BYTES: u64 = 36 << 20;
 
@@ -50,6 +56,30 @@ fn reserve_bytes(size_bytes: u64, compaction_bytes: u64) -> u64 {
     (size_bytes / RESERVE_SHARE)
         .clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
         .saturating_add(compaction_bytes)
+}
+
+/// Returns the free space beyond the reserve that a node tries to keep, so that it can stand in for a full one.
+#[must_use]
+pub fn margin_bytes(disk: &DiskStatus) -> u64 {
+    (disk.size_bytes / MARGIN_PART).min(MARGIN_BYTES_MAX)
+}
+
+/// Returns the free space beyond the reserve below which writes wait for compactions.
+///
+/// Flushes and new segments of the log take their space in steps that do not shrink with the disk. So a small disk needs more than its margin.
+#[must_use]
+pub fn cushion_bytes(disk: &DiskStatus) -> u64 {
+    margin_bytes(disk).max((2 * margin_bytes(disk)).min(STEPS_BYTES))
+}
+
+/// Returns how urgently a disk needs its garbage removed.
+#[must_use]
+pub fn space_of(disk: &DiskStatus) -> Space {
+    match disk.is_short {
+        true => Space::Short,
+        false if disk.usable_bytes() < cushion_bytes(disk) + margin_bytes(disk) => Space::Tight,
+        false => Space::Ample,
+    }
 }
 
 /// The pause until the next look. It ends before the free space can fall to the reserve, unless that is near.
@@ -187,7 +217,7 @@ impl Disk {
         }
     }
 
-    /// Follows the disk until the node stops, and tells the engine when it is short.
+    /// Follows the disk until the node stops, and tells the engine how much space it has.
     pub fn watch(&self, engine: Arc<dyn Engine>, tasks: &TaskOwner) {
         let Some(directory) = self.directory.clone() else {
             return;
@@ -232,10 +262,13 @@ impl Disk {
         self.metrics.free.set(gauge(free_bytes));
         self.metrics.reserved.set(gauge(reserved_bytes));
         self.metrics.short.set(i64::from(is_short));
+        let space = space_of(&status);
+        if space != engine.space() {
+            engine.set_space(space);
+        }
         *self.status.lock() = status;
         self.looked.notify_one();
         if is_short != was_short {
-            engine.set_short_of_room(is_short);
             let (free, reserved) = (mebibytes(free_bytes), mebibytes(reserved_bytes));
             if is_short {
                 tracing::warn!(

@@ -63,7 +63,7 @@ fn few_deletions_count_when_the_disk_is_short() {
     let mut batch = WriteBatch::new();
     (0..10_000).for_each(|number| batch.delete(Keyspace::Items, key(1, number)));
     engine.write(batch).unwrap();
-    engine.set_short_of_room(true);
+    engine.set_space(crate::Space::Short);
     wait_until("smaller", || files_size_bytes(&keyspaces) < before.min(11 << 20));
     assert_eq!(count(&engine, 1), 10_000);
 }

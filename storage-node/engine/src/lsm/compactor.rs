@@ -14,16 +14,16 @@ use super::garbage::{self, Garbage, Wasteful};
 use super::merge::Merge;
 use super::output::Output;
 use super::plan::{Plan, Planner, Reclaim};
-use super::state::{Core, Work};
+use super::state::{Cause, Core, Work};
 use super::trees::Trees;
 use super::view::View;
 use crate::tree::files::io_error;
 use crate::tree::space;
-use crate::{EngineError, Keyspace};
+use crate::{EngineError, Keyspace, Space};
 
-/// The least time between two estimates of the garbage, and the same on a full disk.
+/// The least time between two estimates of the garbage, and the same while disk space is tight or short.
 const SURVEY_EVERY: Duration = Duration::from_secs(30);
-const SURVEY_EVERY_IF_SHORT: Duration = Duration::from_secs(2);
+const SURVEY_EVERY_IF_TIGHT: Duration = Duration::from_secs(2);
 
 /// The pause after a failure doubles up to the maximum, because each attempt can fill the disk for a moment.
 const BACKOFF_MIN: Duration = Duration::from_secs(4);
@@ -38,6 +38,8 @@ pub(super) struct Compactor<'a> {
     running: VecDeque<Merge>,
     reclaim: Option<Reclaim>,
     health: Health,
+    /// Whether the last estimate has found more garbage than the tree may keep.
+    has_excess: bool,
     /// What the last estimate has seen, and when.
     surveyed: Option<(Contents, Instant)>,
 }
@@ -99,6 +101,7 @@ impl<'a> Compactor<'a> {
             running: VecDeque::new(),
             reclaim: None,
             health: Health::Working,
+            has_excess: false,
             surveyed: None,
         }
     }
@@ -111,6 +114,7 @@ impl<'a> Compactor<'a> {
         {
             tracing::warn!(%problem, ?keyspace, "cannot estimate the space of deleted rows");
         }
+        self.report_reclaim();
         let has_changed = self.compact(now).unwrap_or_else(|problem| {
             // This loses nothing. Most likely the output does not fit on the disk.
             if self.core.check().is_ok() {
@@ -122,7 +126,14 @@ impl<'a> Compactor<'a> {
         free_tables(self.core);
         let copied_bytes = self.running.iter().map(Merge::growth_bytes).sum();
         self.core.compacting_bytes.of(keyspace).store(copied_bytes, Relaxed);
+        self.report_reclaim();
         has_changed
+    }
+
+    /// Writers keep their pace between two reclaims. They gain nothing by waiting for a stalled one.
+    fn report_reclaim(&self) {
+        let is_reclaiming = self.has_excess && !matches!(self.health, Health::Stalled(_));
+        self.core.reclaiming.of(self.keyspace).store(is_reclaiming, Relaxed);
     }
 
     /// Begins a reclaim, unless one is running.
@@ -143,7 +154,7 @@ impl<'a> Compactor<'a> {
         if self.reclaim.is_some() && !matches!(self.health, Health::Stalled(_)) {
             return Ok(());
         }
-        let contents = Contents::of(&core.view(), keyspace, core.is_short());
+        let contents = Contents::of(&core.view(), keyspace, core.space() == Space::Short);
         let garbage = self.excess_garbage(contents, now)?;
         // Each case flushes first, because a row may go only once the row that replaces it is durable.
         match (&mut self.health, garbage) {
@@ -180,22 +191,27 @@ impl<'a> Compactor<'a> {
         contents: Contents,
         now: Instant,
     ) -> Result<Option<Garbage>, EngineError> {
-        let every = if contents.is_short { SURVEY_EVERY_IF_SHORT } else { SURVEY_EVERY };
+        let is_ample = self.core.space() == Space::Ample;
+        let every = if is_ample { SURVEY_EVERY } else { SURVEY_EVERY_IF_TIGHT };
         if self.surveyed.is_some_and(|(seen, at)| seen == contents || now < at + every) {
             return Ok(None);
         }
         let (view, disk) = (self.core.view(), &self.trees.disk);
         let tree_bytes = view.tables.of(self.keyspace).size_bytes();
-        let spare_bytes =
-            (disk.free_bytes)().saturating_sub(reserve_bytes(self.core, disk.file_bytes));
+        let spare_bytes = match is_ample {
+            true => (disk.free_bytes)().saturating_sub(reserve_bytes(self.core, disk.file_bytes)),
+            false => 0,
+        };
         let tolerated_bytes =
             tolerated_bytes(tree_bytes, disk.file_bytes, contents.is_short, spare_bytes);
         if tree_bytes <= tolerated_bytes {
+            self.has_excess = false;
             return Ok(None);
         }
         self.surveyed = Some((contents, now));
         let garbage = garbage::estimate(&view, self.keyspace)?;
-        Ok((garbage.size_bytes > tolerated_bytes).then_some(garbage))
+        self.has_excess = garbage.size_bytes > tolerated_bytes;
+        Ok(self.has_excess.then_some(garbage))
     }
 
     fn compact(&mut self, now: Instant) -> Result<bool, EngineError> {
@@ -217,7 +233,7 @@ impl<'a> Compactor<'a> {
         let Some(mut merge) = self.running.pop_front() else { return Ok(false) };
         let output = Output::new(core, trees, keyspace, Work::Compaction);
         let edit = merge.step(&tables, output, trees.disk.file_bytes)?;
-        trees.commit(core, vec![(keyspace, edit)], 0)?;
+        trees.commit(core, vec![(keyspace, edit)], Cause::Compaction)?;
         if !merge.has_ended() {
             self.running.push_back(merge);
         } else if matches!(self.health, Health::Retrying(_)) {

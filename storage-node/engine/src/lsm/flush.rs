@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use lsm_tree::{InternalValue, SeqNo, Table, ValueType};
 
+use super::blocks::Heat;
 use super::levels::Edit;
 use super::output::Output;
-use super::state::{Core, Work};
-use super::tables::Heat;
+use super::state::{Cause, Core, Work};
 use super::trees::Trees;
 use super::view::View;
 use crate::{EngineError, Keyspace};
@@ -36,7 +36,7 @@ pub(super) fn flush(core: &Core, trees: &Trees) -> Result<(), EngineError> {
     }
     let edits = write_tables(core, trees, &view)?;
     drop(view);
-    trees.commit(core, edits, memtables)
+    trees.commit(core, edits, Cause::Flush(memtables))
 }
 
 /// Writes the sealed memtables of `view` to durable tables. Returns the edits that add them to their trees.

@@ -12,7 +12,7 @@ use lsm_tree::{InternalValue, ValueType};
 use super::levels::Edit;
 use super::memtable::NEWEST;
 use super::output::Output;
-use super::state::{Core, Work};
+use super::state::{Cause, Core, Work};
 use super::trees::Trees;
 use super::view::View;
 use crate::tree::pace::FREE_RUNS;
@@ -45,7 +45,9 @@ pub(super) fn try_ingest(
     }
     let edit = Edit::adding(output.finish()?);
     core.note_ingestion();
-    trees.commit(core, vec![(keyspace, edit)], 0)?;
+    let [first, last] =
+        [rows.first(), rows.last()].map(|row| Included(&*row.expect("an ingestion has rows").0));
+    trees.commit(core, vec![(keyspace, edit)], Cause::Rows((first, last)))?;
     Ok(true)
 }
 

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 use std::ops::RangeBounds;
 
-use lsm_tree::{Table, TreeId};
+use lsm_tree::Table;
 
-use super::tables::{ColdCache, File, Tables, overlap};
+use super::blocks::Blocks;
+use super::tables::{File, Tables, overlap};
 use crate::tree::version::{Entry, LEVELS, Level};
 use crate::{EngineError, KeyBounds};
 
@@ -47,7 +48,7 @@ pub(super) fn size_bytes<'a>(files: impl IntoIterator<Item = &'a File>) -> u64 {
 
 impl Default for Tables {
     fn default() -> Self {
-        Self { version: 0, runs: vec![Vec::new(); LAST], cold: None }
+        Self { version: 0, runs: vec![Vec::new(); LAST], blocks: None }
     }
 }
 
@@ -56,7 +57,7 @@ impl Tables {
     pub(super) fn open(
         version: u64,
         levels: &[Level],
-        cold: (TreeId, ColdCache),
+        blocks: Blocks,
         open: impl Fn(Entry, usize) -> Result<Table, EngineError>,
     ) -> Result<Self, EngineError> {
         // The format allows several runs in any level. Moving all runs down to there into level 0 keeps their order.
@@ -73,7 +74,7 @@ impl Tables {
                 runs.push(Vec::new());
             }
         }
-        Ok(Self { version, runs, cold: Some(cold) })
+        Ok(Self { version, runs, blocks: Some(blocks) })
     }
 
     /// Returns what the version file lists.
@@ -177,6 +178,6 @@ impl Tables {
         let later = runs.split_off(runs.len() - LAST);
         runs.retain(|run| !run.is_empty());
         runs.extend(later);
-        Self { version: self.version + 1, runs, cold: self.cold.clone() }
+        Self { version: self.version + 1, runs, blocks: self.blocks.clone() }
     }
 }

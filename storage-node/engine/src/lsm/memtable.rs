@@ -4,16 +4,17 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 
+use super::empty_ranges::EmptyRanges;
 use super::view::Row;
 use crate::each::Each;
-use crate::{BatchWrite, Direction, Keyspace, WriteBatch, is_empty_range};
+use crate::{BatchWrite, Direction, KeyBounds, Keyspace, WriteBatch, is_empty_range};
 
 /// The batch number at which a reader sees everything.
 pub(super) const NEWEST: u64 = u64::MAX;
@@ -24,6 +25,9 @@ const ROW_SIZE_BYTES: usize = 160;
 /// The rows that a scan copies when it first takes the lock. Each further chunk is twice as large.
 const CHUNK_ROWS_FIRST: usize = 4;
 const CHUNK_ROWS_MAX: usize = 128;
+
+/// The most rows that are checked for a new empty range, while writers wait.
+const CHECKED_ROWS_MAX: usize = 1_024;
 
 #[derive(Default)]
 pub(super) struct Memtable {
@@ -36,6 +40,7 @@ pub(super) struct Memtable {
 struct Contents {
     rows: Each<BTreeMap<Bytes, Versions>>,
     deletions: Each<u64>,
+    empty_ranges: EmptyRanges,
     last_batch: u64,
     size_bytes: u64,
 }
@@ -71,6 +76,9 @@ impl Memtable {
         let observed = self.observed.load(Ordering::Relaxed);
         for BatchWrite { keyspace, key, value } in batch.writes {
             *contents.deletions.of_mut(keyspace) += u64::from(value.is_none());
+            if keyspace == Keyspace::Items && value.is_some() {
+                contents.empty_ranges.split(&key);
+            }
             let newest = (contents.last_batch, value);
             match contents.rows.of_mut(keyspace).entry(key) {
                 Entry::Vacant(place) => drop(place.insert(Versions { newest, older: Vec::new() })),
@@ -145,6 +153,49 @@ impl Memtable {
             }
             chunk.pop_front()
         })
+    }
+
+    /// Returns the empty memtable that follows this one, with its empty ranges.
+    pub(super) fn successor(&self) -> Self {
+        let contents = Contents {
+            empty_ranges: self.contents.read().empty_ranges.inherited(),
+            ..Contents::default()
+        };
+        Self { contents: RwLock::new(contents), observed: AtomicU64::default() }
+    }
+
+    /// Returns the empty range around `key` that holds for a snapshot of `batch` and `generation`.
+    pub(super) fn empty_range_around(
+        &self,
+        key: &[u8],
+        batch: u64,
+        generation: u64,
+    ) -> Option<Range<Bytes>> {
+        let empty_ranges = &self.contents.read().empty_ranges;
+        empty_ranges.around(key, batch).filter(|_| empty_ranges.generation() == generation)
+    }
+
+    /// Remembers a range in which a snapshot of `generation` has found no value, except for the keys that have one by now.
+    pub(super) fn add_empty_range(&self, range: Range<Bytes>, generation: u64) {
+        let Contents { rows, empty_ranges, last_batch, .. } = &mut *self.contents.write();
+        let unknown = empty_ranges.outside(&range);
+        if unknown.is_empty() || empty_ranges.generation() != generation {
+            return;
+        }
+        let mut rows = unknown.into_iter().flat_map(|part| rows.of(Keyspace::Items).range(part));
+        let checked = rows.by_ref().take(CHECKED_ROWS_MAX);
+        let written = Vec::from_iter(checked.filter(|(_, versions)| versions.newest.1.is_some()));
+        // The rest stays unknown.
+        let end = rows.next().map_or(range.end, |(key, _)| Bytes::copy_from_slice(key));
+        empty_ranges.add(range.start..end, *last_batch);
+        written.into_iter().for_each(|(key, _)| empty_ranges.split(key));
+    }
+
+    /// Forgets the empty ranges in a range whose rows change without a batch. Returns the generation of views from now on.
+    pub(super) fn invalidate_empty_ranges(&self, range: KeyBounds<'_>) -> u64 {
+        let empty_ranges = &mut self.contents.write().empty_ranges;
+        empty_ranges.invalidate(range);
+        empty_ranges.generation()
     }
 
     /// Frees the rows one by one, and calls `step` after each.

@@ -202,11 +202,14 @@ pub(super) fn slice(run: &[File], key: &[u8], file_bytes: u64) -> Range<usize> {
 pub(super) fn reserve_bytes<'a>(trees: impl Iterator<Item = &'a Tables>, file_bytes: u64) -> u64 {
     let (mut all_upper_bytes, mut slice_bytes) = (0, 0);
     for tables in trees {
-        let upper_bytes =
-            tables.level_bytes(0).clamp(file_bytes, BASE_FILES * file_bytes) + file_bytes;
+        // Release 0.4 wrote large tables on a small disk, too.
+        let largest_bytes = tables.runs.iter().flatten().map(File::size_bytes).max().unwrap_or(0);
+        let table_bytes = if largest_bytes > 2 * file_bytes { largest_bytes } else { file_bytes };
+        let level_0_bytes = tables.level_bytes(0).min(BASE_FILES * file_bytes);
+        let upper_bytes = level_0_bytes.max(table_bytes) + table_bytes;
         let upper_bytes = upper_bytes.min(tables.size_bytes() - tables.level_bytes(LAST));
         all_upper_bytes += upper_bytes;
-        slice_bytes = slice_bytes.max(tables.size_bytes() - upper_bytes);
+        slice_bytes = slice_bytes.max((tables.size_bytes() - upper_bytes).min(2 * table_bytes));
     }
-    all_upper_bytes + slice_bytes.min(2 * file_bytes)
+    all_upper_bytes + slice_bytes
 }

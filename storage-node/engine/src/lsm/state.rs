@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
@@ -13,7 +13,7 @@ use super::tables::Tables;
 use super::view::View;
 use crate::each::Each;
 use crate::tree::pace;
-use crate::{Budget, EngineError, EngineOptions, IsCold, WriteBatch};
+use crate::{Budget, EngineError, EngineOptions, IsCold, KeyBounds, Space, WriteBatch};
 
 /// The limit on memtables that wait for a flush. At the limit, writers block once the active memtable is full.
 const SEALED_MAX: usize = 2;
@@ -29,6 +29,8 @@ pub(super) struct Core {
     pub(super) compaction_threads: u32,
     /// The disk space that the running compactions of each tree have taken, and give back at their ends.
     pub(super) compacting_bytes: Each<AtomicU64>,
+    /// Whether each tree is being compacted for its garbage.
+    pub(super) reclaiming: Each<AtomicBool>,
     /// Replaced only under `state`.
     view: RwLock<Arc<View>>,
     /// A writer holds this until its batch is in the memtable.
@@ -50,7 +52,7 @@ struct State {
     flushed: u64,
     /// Flushes do not pause until `flushed` reaches this number.
     hurried: u64,
-    is_short: bool,
+    space: Space,
     last_ingestion: Option<Instant>,
     /// The flushed memtables. A reader must not be the last owner: freeing one takes milliseconds.
     old_memtables: Vec<Arc<Memtable>>,
@@ -63,6 +65,17 @@ enum Phase {
     /// A flush or the record of a cut has failed. Nothing is written any more.
     Failed,
     Stopping,
+}
+
+/// Why readers get new tables.
+#[derive(Clone, Copy)]
+pub(super) enum Cause<'a> {
+    /// The tables have the same rows as before.
+    Compaction,
+    /// They have the rows of this many of the oldest sealed memtables.
+    Flush(usize),
+    /// Rows in this range have come or gone without a batch.
+    Rows(KeyBounds<'a>),
 }
 
 /// The kinds of background work.
@@ -105,6 +118,7 @@ impl Core {
             budget: options.budget.clone(),
             compaction_threads: options.compaction_threads,
             compacting_bytes: Each::default(),
+            reclaiming: Each::default(),
             view: RwLock::default(),
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -167,7 +181,8 @@ impl Core {
 
     fn seal(&self, state: &mut State) {
         let mut view = View::clone(&self.view());
-        view.sealed.insert(0, std::mem::take(&mut view.active));
+        let successor = Arc::new(view.active.successor());
+        view.sealed.insert(0, std::mem::replace(&mut view.active, successor));
         *self.view.write() = Arc::new(view);
         state.sealed += 1;
         state.begin_memtable(self.memtable_size_bytes);
@@ -208,10 +223,18 @@ impl Core {
         state.check()
     }
 
-    /// Gives readers new tables. These have the rows of the `flushed` oldest sealed memtables.
-    pub(super) fn publish(&self, tables: Each<Arc<Tables>>, flushed: usize) {
+    /// Gives readers new tables.
+    pub(super) fn publish(&self, tables: Each<Arc<Tables>>, cause: Cause<'_>) {
         let mut state = self.state.lock();
         let mut view = View::clone(&self.view());
+        let flushed = match cause {
+            Cause::Compaction => 0,
+            Cause::Flush(memtables) => memtables,
+            Cause::Rows(range) => {
+                view.generation = view.active.invalidate_empty_ranges(range);
+                0
+            }
+        };
         let kept = view.sealed.len() - flushed;
         state.old_memtables.extend(view.sealed.drain(kept..));
         let before = std::mem::replace(&mut view.tables, tables);
@@ -256,14 +279,17 @@ impl Core {
     fn urgency(&self, state: &MutexGuard<'_, State>, work: Work) -> Urgency {
         let is_urgent = match work {
             _ if state.phase != Phase::Running => return Urgency::Abort,
-            _ if state.is_short => true,
+            _ if state.space == Space::Short => true,
             Work::Flush => {
                 state.flushed < state.hurried
                     || state.sealed - state.flushed > 1
                     || state.size_bytes > state.size_bytes_max / 2
             }
             Work::Ingestion => false,
-            Work::Compaction => self.level_0_runs() >= URGENT_RUNS,
+            Work::Compaction => {
+                self.level_0_runs() >= URGENT_RUNS
+                    || state.space == Space::Tight && self.is_reclaiming()
+            }
         };
         if is_urgent { Urgency::High } else { Urgency::Low }
     }
@@ -283,13 +309,16 @@ impl Core {
         self.state.lock().last_ingestion.is_some_and(|last| last.elapsed() < INGESTING_FOR)
     }
 
-    pub(super) fn set_short(&self, is_short: bool) {
-        self.state.lock().is_short = is_short;
+    pub(super) fn set_space(&self, space: Space) {
+        self.state.lock().space = space;
     }
 
-    /// Whether the disk is short of room.
-    pub(super) fn is_short(&self) -> bool {
-        self.state.lock().is_short
+    pub(super) fn space(&self) -> Space {
+        self.state.lock().space
+    }
+
+    pub(super) fn is_reclaiming(&self) -> bool {
+        self.reclaiming.iter().any(|tree| tree.load(Relaxed))
     }
 
     /// # Errors
@@ -322,9 +351,9 @@ mod tests {
 
     #[test]
     fn a_flush_hurries_only_for_a_caller_who_needs_that_or_a_full_disk() {
-        let urgency_during = |flush: fn(&Core) -> Result<(), EngineError>, is_short| {
+        let urgency_during = |flush: fn(&Core) -> Result<(), EngineError>, space| {
             let core = Core::new(&EngineOptions::default());
-            core.set_short(is_short);
+            core.set_space(space);
             let mut batch = WriteBatch::new();
             batch.put(Keyspace::Items, "key", "value");
             core.write(batch).unwrap();
@@ -332,12 +361,12 @@ mod tests {
                 scope.spawn(|| flush(&core).unwrap());
                 crate::fixtures::wait_until("the seal", || !core.view().sealed.is_empty());
                 let urgency = core.pause_work(Work::Flush, Duration::ZERO);
-                core.publish(Each::default(), 1);
+                core.publish(Each::default(), Cause::Flush(1));
                 urgency
             })
         };
-        assert!(urgency_during(Core::flush, false) == Urgency::High);
-        assert!(urgency_during(Core::flush_paced, false) == Urgency::Low);
-        assert!(urgency_during(Core::flush_paced, true) == Urgency::High);
+        assert!(urgency_during(Core::flush, Space::Ample) == Urgency::High);
+        assert!(urgency_during(Core::flush_paced, Space::Ample) == Urgency::Low);
+        assert!(urgency_during(Core::flush_paced, Space::Short) == Urgency::High);
     }
 }

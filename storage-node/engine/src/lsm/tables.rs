@@ -2,43 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
-use lsm_tree::{Cache, DescriptorTable, InternalValue, SeqNo, Slice, Table, TreeId};
+use lsm_tree::{InternalValue, SeqNo, Slice, Table};
 
+use super::blocks::{Blocks, Heat};
+use super::reader::{Cursor, Reader};
 use super::view::{Row, Source};
 use crate::tree::verify::error;
 use crate::{Direction, EngineError, KeyBounds};
 
-/// Which cache a read uses.
-#[derive(Clone, Copy)]
-pub(super) enum Heat {
-    Warm,
-    /// A small cache of its own, so that the read does not push other blocks out.
-    Cold,
-}
-
-/// The block cache and the open files for reads that bypass the main cache.
-#[derive(Clone)]
-pub(super) struct ColdCache {
-    pub(super) blocks: Arc<Cache>,
-    /// The same as that of the trees, which close a file when they remove it.
-    pub(super) open_files: Arc<DescriptorTable>,
-}
-
-/// One table file. lsm-tree binds a handle to its cache, so the first cold read opens a second handle.
+/// One table file.
 #[derive(Clone)]
 pub(super) struct File {
     pub(super) table: Table,
-    cold: Arc<OnceLock<Table>>,
 }
 
 impl File {
     pub(super) fn new(table: Table) -> Self {
-        Self { table, cold: Arc::default() }
+        Self { table }
     }
 
     pub(super) fn first_key(&self) -> &[u8] {
@@ -60,7 +44,8 @@ pub(super) struct Tables {
     pub(super) version: u64,
     /// The newest first: the runs of level 0, then one for each later level. The tables of a run are sorted, and do not overlap.
     pub(super) runs: Vec<Vec<File>>,
-    pub(super) cold: Option<(TreeId, ColdCache)>,
+    /// `None` only while the engine opens, when there is no table yet.
+    pub(super) blocks: Option<Blocks>,
 }
 
 impl Tables {
@@ -72,7 +57,7 @@ impl Tables {
         };
         Self {
             runs: self.runs.iter().map(narrowed).collect(),
-            cold: self.cold.clone(),
+            blocks: self.blocks.clone(),
             version: self.version,
         }
     }
@@ -81,28 +66,9 @@ impl Tables {
         self.runs.iter().flatten().map(|file| &file.table)
     }
 
-    fn handle<'a>(&self, File { table, cold }: &'a File, heat: Heat) -> &'a Table {
-        let (Heat::Cold, Some((tree, cache))) = (heat, &self.cold) else { return table };
-        // A file of an earlier release has one large filter or index, which the small cache cannot keep.
-        if table.regions.index.is_none() {
-            return table;
-        }
-        cold.get_or_init(|| {
-            let (path, ColdCache { blocks, open_files }) =
-                (table.path.to_path_buf(), cache.clone());
-            let opened = Table::recover(
-                path,
-                table.checksum(),
-                table.global_seqno(),
-                *tree,
-                blocks,
-                Some(open_files),
-                false,
-                false,
-            );
-            // If the file is damaged, the read through the first handle reports it.
-            opened.unwrap_or_else(|_| table.clone())
-        })
+    fn reader<'a>(&'a self, file: &'a File, heat: Heat) -> Reader<'a> {
+        let blocks = self.blocks.as_ref().expect("a tree with a table has been opened");
+        Reader { blocks, table: &file.table, heat }
     }
 
     pub(super) fn get(&self, key: &[u8], heat: Heat) -> Result<Option<Bytes>, EngineError> {
@@ -135,9 +101,7 @@ impl Tables {
                 break;
             }
             let hash = *hash.get_or_insert_with(|| Bloom::get_hash(key));
-            if let Some(found) =
-                self.handle(file, heat).get(key, SeqNo::MAX, hash).map_err(error)?
-            {
+            if let Some(found) = self.reader(file, heat).get(key, hash).map_err(error)? {
                 return Ok(Some(found));
             }
         }
@@ -152,7 +116,7 @@ impl Tables {
         heat: Heat,
     ) -> impl Iterator<Item = Source> + 'a {
         self.runs.iter().enumerate().filter_map(move |(number, run)| {
-            let files = positions(
+            let mut files = positions(
                 run,
                 (bounds.0.as_ref().map(|key| &**key), bounds.1.as_ref().map(|key| &**key)),
             );
@@ -161,17 +125,23 @@ impl Tables {
             }
             let tables = Arc::clone(self);
             let bounds = (bounds.0.clone().map(Slice::from), bounds.1.clone().map(Slice::from));
-            // A table that fjall has written may have several versions of a key.
-            let open = move |at: usize| {
-                Some(MvccStream::new(
-                    tables.handle(tables.runs.get(number)?.get(at)?, heat).range(bounds.clone()),
-                ))
+            let mut open = None::<(usize, Cursor)>;
+            let next_row = move || loop {
+                if open.is_none() {
+                    let next = match direction {
+                        Direction::Forward => files.next(),
+                        Direction::Backward => files.next_back(),
+                    };
+                    open = Some((next?, Cursor::new(bounds.clone(), direction)));
+                }
+                let (at, cursor) = open.as_mut()?;
+                let reader = tables.reader(tables.runs.get(number)?.get(*at)?, heat);
+                match cursor.next(reader).transpose() {
+                    Some(found) => return Some(found.map(row).map_err(error)),
+                    None => open = None,
+                }
             };
-            let rows = files.filter_map(open).flatten().map(|found| found.map(row).map_err(error));
-            Some(match direction {
-                Direction::Forward => Box::new(rows) as Source,
-                Direction::Backward => Box::new(rows.rev()),
-            })
+            Some(Box::new(std::iter::from_fn(next_row)) as Source)
         })
     }
 }

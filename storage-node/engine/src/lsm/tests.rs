@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -20,7 +21,7 @@ fn open_with(directory: &Path, options: &EngineOptions) -> LsmEngine {
     LsmEngine::open(directory, options).unwrap()
 }
 
-fn open(directory: &Path) -> LsmEngine {
+pub(super) fn open(directory: &Path) -> LsmEngine {
     open_with(directory, &EngineOptions::default())
 }
 
@@ -31,6 +32,10 @@ fn by_hand(directory: &Path) -> LsmEngine {
         write_round(&engine, round);
         engine.persist().unwrap();
     }
+    without_threads(directory)
+}
+
+pub(super) fn without_threads(directory: &Path) -> LsmEngine {
     let options = EngineOptions::default();
     let core = Arc::new(Core::new(&options));
     let trees = Arc::new(Trees::open(directory, &options, Disk::of(directory), &core).unwrap());
@@ -50,7 +55,7 @@ fn round_after_a_crash(directory: &Path) -> u8 {
 }
 
 /// Compacts all tables of items into the last level.
-fn reclaim(engine: &LsmEngine) {
+pub(super) fn reclaim(engine: &LsmEngine) {
     let mut compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
     compactor.begin_reclaim();
     while compactor.step(Instant::now()) {}
@@ -86,7 +91,7 @@ fn a_crash_at_any_point_of_a_flush_leads_to_one_cut_of_all_trees() {
     assert_eq!(crash(), 2, "with half of the new cut");
     cut::record(&root, &versions).unwrap();
     assert_eq!(crash(), 3, "with the new cut and the old versions");
-    engine.trees.commit(&engine.core, write_tables(), 1).unwrap();
+    engine.trees.commit(&engine.core, write_tables(), state::Cause::Flush(1)).unwrap();
     assert_eq!(crash(), 3, "at the end");
     assert_eq!((round_in(&engine), round_in(&*engine.flushed().unwrap())), (3, 3));
 }
@@ -318,7 +323,7 @@ fn deleted_rows_give_their_space_back_once_no_reader_holds_them() {
     for row in engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward).skip(10) {
         batch.delete(Keyspace::Items, row.unwrap().0);
     }
-    engine.set_short_of_room(true);
+    engine.set_space(Space::Short);
     engine.write(batch).unwrap();
     wait_until("the compaction", || {
         engine.files().iter().map(|file| file.size_bytes).sum::<u64>() < 50_000
@@ -362,7 +367,7 @@ fn deletions_that_are_flushed_during_a_reclaim_get_a_reclaim_of_their_own() {
     delete(0..0);
     reclaim(&engine);
     delete(0..20);
-    engine.set_short_of_room(true);
+    engine.set_space(Space::Short);
     let mut compactor = Compactor::new(&engine.core, &engine.trees, Keyspace::Items);
     assert!(compactor.step(Instant::now()));
     delete(20..500);
@@ -414,18 +419,20 @@ fn filters_and_indexes_of_items_take_no_memory_outside_the_cache() {
 fn cold_items_and_held_scans_stay_out_of_the_cache() {
     let directory = tempfile::tempdir().unwrap();
     let engine = with_flushed_items(directory.path());
-    let cached_bytes = || engine.trees.cache.size();
+    let cached_bytes = || engine.trees.caches.warm.size();
     let [warm, cold] = [0_u32, 20_000].map(u32::to_be_bytes);
     engine.set_cold(Arc::new(move |key| *key >= cold[..]));
     assert!(engine.get(Keyspace::Items, &cold).unwrap().is_some());
+    let top_level_bytes = cached_bytes();
+    assert!(top_level_bytes < 1_000, "more than the top-level indexes: {top_level_bytes}");
     assert_eq!(
         engine.scan(Keyspace::Items, Included(&cold), Unbounded, Direction::Backward).count(),
         20_000
     );
     assert_eq!(engine.hold(Keyspace::Items, Included(&warm), Unbounded).count(), 40_000);
-    assert_eq!(cached_bytes(), 0);
+    assert_eq!(cached_bytes(), top_level_bytes);
     assert!(engine.get(Keyspace::Items, &warm).unwrap().is_some());
-    assert!(cached_bytes() > 0);
+    assert!(cached_bytes() > top_level_bytes);
 }
 
 /// Returns 2 MiB of ascending rows whose keys begin with `prefix`.
@@ -490,4 +497,33 @@ fn a_held_range_keeps_only_the_files_that_overlap_it() {
     assert_eq!(files(), 3, "a reader removes no file");
     compact::free_tables(&engine.core);
     assert_eq!(files(), 1);
+}
+
+/// Each read waits for all the others, so they end only if the one worker has started them all.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn reads_from_the_disk_leave_the_worker_to_other_tasks() {
+    const READERS: u64 = 64;
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Arc::new(open(directory.path()));
+    fill(&*engine, 1, 100 * READERS);
+    engine.persist().unwrap();
+    let waiting = Arc::new(std::sync::atomic::AtomicU64::new(0));
+    let wait_for_all = move || {
+        waiting.fetch_add(1, Relaxed);
+        wait_until("all reads in flight", || waiting.load(Relaxed) >= READERS);
+    };
+    assert!(engine.trees.caches.slow_disk.set(Box::new(wait_for_all)).is_ok());
+    let mut readers = tokio::task::JoinSet::new();
+    for number in 0..READERS {
+        let (engine, key) = (Arc::clone(&engine), key(1, 100 * number));
+        readers.spawn(async move {
+            let mut rows =
+                engine.scan(Keyspace::Items, Included(&key), Unbounded, Direction::Forward);
+            match number % 2 {
+                0 => engine.get(Keyspace::Items, &key).unwrap(),
+                _ => rows.next().map(|row| row.unwrap().1),
+            }
+        });
+    }
+    assert!(readers.join_all().await.iter().all(Option::is_some));
 }

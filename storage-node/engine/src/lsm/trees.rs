@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use lsm_tree::{Cache, Checksum, DescriptorTable, SequenceNumberCounter, Table};
+use lsm_tree::{Checksum, SequenceNumberCounter, Table};
 use parking_lot::Mutex;
 
+use super::blocks::{Blocks, Caches};
 use super::cut;
 use super::levels::Edit;
-use super::state::Core;
-use super::tables::{ColdCache, Tables};
+use super::state::{Cause, Core};
+use super::tables::Tables;
 use crate::each::Each;
 use crate::tree::files::{io_error, table_path, version_path};
 use crate::tree::space::FILE_SIZE_BYTES;
@@ -23,6 +24,8 @@ use crate::{EngineError, EngineOptions, KeyBounds, Keyspace};
 
 /// The size of the whole cache, divided by the part for cold reads.
 const COLD_CACHE_PART: u64 = 16;
+/// A disk has space for at least this many tables, unless it is smaller than 1 GiB.
+const FILES_PER_DISK: u64 = 128;
 
 /// The disk as the engine sees it. Tests scale it down.
 #[derive(Clone)]
@@ -32,15 +35,27 @@ pub(super) struct Disk {
     pub(super) free_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
+/// Returns the size of a table on a disk of `size_bytes`, which is zero if unknown.
+///
+/// Compactions need the space of about ten tables, which would be much of a small disk.
+fn file_bytes(size_bytes: u64) -> u64 {
+    match size_bytes {
+        0 => FILE_SIZE_BYTES,
+        _ => (size_bytes / FILES_PER_DISK).clamp(FILE_SIZE_BYTES / 8, FILE_SIZE_BYTES),
+    }
+}
+
 impl Disk {
     pub(super) fn of(directory: &Path) -> Self {
+        let size_bytes = rustix::fs::statvfs(directory)
+            .map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
         let directory = directory.to_owned();
         // A file system that reports no size still reports a full disk at a write.
         let free_bytes = move || {
             let disk = rustix::fs::statvfs(&directory);
             disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
         };
-        Self { file_bytes: FILE_SIZE_BYTES, free_bytes: Arc::new(free_bytes) }
+        Self { file_bytes: file_bytes(size_bytes), free_bytes: Arc::new(free_bytes) }
     }
 
     /// Returns the free space that a compaction may use. The rest is for the next flush and cut, whose failure would stop the node.
@@ -53,8 +68,7 @@ impl Disk {
 pub(super) struct Trees {
     root: PathBuf,
     pub(super) disk: Disk,
-    pub(super) cache: Arc<Cache>,
-    cold: ColdCache,
+    pub(super) caches: Caches,
     pub(super) table_ids: Each<SequenceNumberCounter>,
     /// Numbers the flushes. All rows of a flush have the same sequence number.
     pub(super) flushes: SequenceNumberCounter,
@@ -110,11 +124,11 @@ impl Trees {
         let trees = Self {
             root,
             disk,
-            cache: Arc::new(Cache::with_capacity_bytes(options.cache_size_bytes - cold_bytes)),
-            cold: ColdCache {
-                blocks: Arc::new(Cache::with_capacity_bytes(cold_bytes)),
-                open_files: Arc::new(DescriptorTable::new(options.open_files_max)),
-            },
+            caches: Caches::new(
+                options.cache_size_bytes - cold_bytes,
+                cold_bytes,
+                options.open_files_max,
+            ),
             table_ids: Each::default(),
             flushes: SequenceNumberCounter::new(1),
             compacting: Each::default(),
@@ -127,7 +141,7 @@ impl Trees {
         for keyspace in Keyspace::ALL {
             remove_orphans(&trees.folder(keyspace), tables.of(keyspace)).map_err(io_error)?;
         }
-        core.publish(tables, 0);
+        core.publish(tables, Cause::Compaction);
         Ok(trees)
     }
 
@@ -137,8 +151,8 @@ impl Trees {
         version: u64,
         levels: &[Level],
     ) -> Result<Tables, EngineError> {
-        let cold = (keyspace.code().into(), self.cold.clone());
-        Tables::open(version, levels, cold, |entry, level| {
+        let blocks = Blocks { tree: keyspace.code().into(), caches: self.caches.clone() };
+        Tables::open(version, levels, blocks, |entry, level| {
             let table = self.open_table(keyspace, entry, level == 0)?;
             self.table_ids.of(keyspace).fetch_max(table.id() + 1);
             self.flushes.fetch_max(table.get_highest_seqno() + 1);
@@ -150,7 +164,7 @@ impl Trees {
         cut::folder(&self.root, keyspace)
     }
 
-    /// A table that `is_pinned` keeps its filter and index in memory, unless they are partitioned. That is for level 0, which every read searches.
+    /// A table that `is_pinned` keeps its filter in memory, unless that is partitioned. That is for level 0, which every read searches.
     pub(super) fn open_table(
         &self,
         keyspace: Keyspace,
@@ -162,16 +176,15 @@ impl Trees {
             Checksum::from_raw(entry.checksum),
             entry.sequence_offset,
             keyspace.code().into(),
-            Arc::clone(&self.cache),
-            Some(Arc::clone(&self.cold.open_files)),
+            Arc::clone(&self.caches.warm),
+            Some(Arc::clone(&self.caches.open_files)),
             is_pinned,
-            is_pinned,
+            false,
         )
         .map_err(error)
     }
 
     /// Applies at most one edit to each tree, records the result as the cut, and publishes it.
-    /// The new tables replace the `flushed` oldest sealed memtables.
     ///
     /// # Errors
     /// Any error poisons the engine, because a start may then find either cut.
@@ -179,16 +192,19 @@ impl Trees {
         &self,
         core: &Core,
         edits: Vec<(Keyspace, Edit)>,
-        flushed: usize,
+        cause: Cause<'_>,
     ) -> Result<(), EngineError> {
         let _committing = self.committing.lock();
         core.check()?;
-        self.record(core, edits, flushed)
-            .map_err(io_error)
-            .inspect_err(|problem| core.fail(problem))
+        self.record(core, edits, cause).map_err(io_error).inspect_err(|problem| core.fail(problem))
     }
 
-    fn record(&self, core: &Core, edits: Vec<(Keyspace, Edit)>, flushed: usize) -> io::Result<()> {
+    fn record(
+        &self,
+        core: &Core,
+        edits: Vec<(Keyspace, Edit)>,
+        cause: Cause<'_>,
+    ) -> io::Result<()> {
         let mut tables = core.view().tables.clone();
         let mut replaced = Vec::new();
         for (keyspace, edit) in edits {
@@ -205,7 +221,7 @@ impl Trees {
                 table.is_deleted.store(true, Ordering::Release);
             }
         }
-        core.publish(tables, flushed);
+        core.publish(tables, cause);
         Ok(())
     }
 
@@ -218,6 +234,6 @@ impl Trees {
     ) -> Result<(), EngineError> {
         let _compacting = self.compacting.of(keyspace).lock();
         let edit = core.view().tables.of(keyspace).dropping(range);
-        edit.map_or(Ok(()), |edit| self.commit(core, vec![(keyspace, edit)], 0))
+        edit.map_or(Ok(()), |edit| self.commit(core, vec![(keyspace, edit)], Cause::Rows(range)))
     }
 }

@@ -1,18 +1,26 @@
 //! The memtables and tables that make up the engine at one moment, and how reads merge them.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::blocks::{Heat, off_runtime};
 use super::memtable::{Memtable, NEWEST};
-use super::tables::{Heat, Tables};
+use super::tables::Tables;
+use super::walk::Walk;
 use crate::each::Each;
 use crate::{
-    Direction, EngineError, EngineSnapshot, IsCold, KeyBounds, Keyspace, ScanIterator,
+    Direction, EngineError, EngineSnapshot, IsCold, KeyBounds, Keyspace, ScanIterator, Steps,
     is_empty_range,
 };
+
+/// A scan that has passed this many tombstones in a row leaves the runtime's worker to other tasks.
+const INLINE_TOMBSTONES_MAX: usize = 1_024;
+
+/// The generation of a view that lacks some tables. No empty ranges have it.
+const NARROWED: u64 = u64::MAX;
 
 /// A key with its value, or with `None` for a tombstone.
 pub(super) type Row = (Bytes, Option<Bytes>);
@@ -28,6 +36,8 @@ pub(super) struct View {
     pub(super) sealed: Vec<Arc<Memtable>>,
     pub(super) tables: Each<Arc<Tables>>,
     pub(super) is_cold: Option<IsCold>,
+    /// The generation of the empty ranges that hold for these tables.
+    pub(super) generation: u64,
     /// The lists of tables that only readers still use, shared by all views. A reader must not be the last owner: removing a file
     /// takes milliseconds.
     pub(super) old_tables: Arc<Mutex<Vec<Arc<Tables>>>>,
@@ -108,24 +118,45 @@ impl Snapshot {
         upper: Bound<&[u8]>,
         direction: Direction,
     ) -> ScanIterator<'static> {
+        let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
+        let mut rows = self.merged(keyspace, &bounds, direction);
+        Box::new(std::iter::from_fn(move || rows.next_value()))
+    }
+
+    /// Returns the rows between two bounds, with tombstones.
+    pub(super) fn merged(
+        &self,
+        keyspace: Keyspace,
+        bounds: &(Bound<Bytes>, Bound<Bytes>),
+        direction: Direction,
+    ) -> Merged {
+        let [lower, upper] = [&bounds.0, &bounds.1].map(|bound| bound.as_ref().map(|key| &**key));
         if is_empty_range(lower, upper) {
-            return Box::new(std::iter::empty());
+            return Merged::new(std::iter::empty(), direction);
         }
         let View { active, sealed, tables, .. } = &*self.view;
         let heat = match lower {
             Bound::Included(key) | Bound::Excluded(key) => self.view.heat(keyspace, key),
             Bound::Unbounded => Heat::Warm,
         };
-        let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
         let memtables =
             [(active, self.batch)].into_iter().chain(sealed.iter().map(|it| (it, NEWEST)));
         let sources = memtables
-            .map(|(memtable, batch)| memtable_source(memtable, keyspace, &bounds, direction, batch))
-            .chain(tables.of(keyspace).sources(&bounds, direction, heat));
-        Box::new(Merged::new(sources, direction).filter_map(|row| match row {
-            Ok((key, value)) => Some(Ok((key, value?))),
-            Err(error) => Some(Err(error)),
-        }))
+            .map(|(memtable, batch)| memtable_source(memtable, keyspace, bounds, direction, batch))
+            .chain(tables.of(keyspace).sources(bounds, direction, heat));
+        Merged::new(sources, direction)
+    }
+
+    /// Returns a range around `key` in which this snapshot has no item, if one is known.
+    pub(super) fn empty_range_around(&self, key: &[u8]) -> Option<Range<Bytes>> {
+        self.view.active.empty_range_around(key, self.batch, self.view.generation)
+    }
+
+    /// Reports a range in which this snapshot has no item.
+    pub(super) fn add_empty_range(&self, range: Range<Bytes>) {
+        if self.view.generation != NARROWED {
+            self.view.active.add_empty_range(range, self.view.generation);
+        }
     }
 }
 
@@ -144,25 +175,53 @@ impl EngineSnapshot for Snapshot {
         self.rows(keyspace, lower, upper, direction)
     }
 
+    fn walk_items(
+        &self,
+        lower: Bound<&[u8]>,
+        upper: Bound<&[u8]>,
+        direction: Direction,
+    ) -> Steps<'_> {
+        let bounds = (lower.map(Bytes::copy_from_slice), upper.map(Bytes::copy_from_slice));
+        Box::new(Walk::new(self, bounds, direction))
+    }
+
     fn narrow_items(&mut self, ranges: &[KeyBounds<'_>]) {
         let view = Arc::make_mut(&mut self.view);
         let items = view.tables.of_mut(Keyspace::Items);
         *items = Arc::new(items.overlapping(ranges));
         view.old_tables.lock().push(Arc::clone(items));
         view.is_cold = Some(Arc::new(|_| true));
+        view.generation = NARROWED;
     }
 }
 
 /// Merges sources, of which the earlier ones are newer. It ends with the first error, because older rows would show otherwise.
-struct Merged {
+pub(super) struct Merged {
     /// Each source that has not ended, and its next row if that has been read.
     sources: Vec<(Source, Option<Row>)>,
     direction: Direction,
+    hidden_bytes: usize,
 }
 
 impl Merged {
     fn new(sources: impl Iterator<Item = Source>, direction: Direction) -> Self {
-        Self { sources: sources.map(|source| (source, None)).collect(), direction }
+        Self { sources: sources.map(|source| (source, None)).collect(), direction, hidden_bytes: 0 }
+    }
+
+    /// Returns the size of the older values that the last row has hidden.
+    pub(super) fn hidden_bytes(&self) -> usize {
+        self.hidden_bytes
+    }
+
+    /// Returns the next row that is no tombstone.
+    fn next_value(&mut self) -> Option<Result<(Bytes, Bytes), EngineError>> {
+        let live = |row: Result<Row, _>| row.map(|(key, value)| Some((key, value?))).transpose();
+        for _ in 0..INLINE_TOMBSTONES_MAX {
+            if let Some(found) = live(self.next()?) {
+                return Some(found);
+            }
+        }
+        off_runtime(|| self.find_map(live))
     }
 
     fn read_heads(&mut self) -> Result<(), EngineError> {
@@ -194,7 +253,8 @@ impl Iterator for Merged {
         }?;
         let mut heads = self.sources.iter_mut().skip(first).map(|(_, head)| head);
         let row = heads.next()?.take()?;
-        heads.for_each(|head| drop(head.take_if(|(key, _)| *key == row.0)));
+        let hidden = heads.filter_map(|head| head.take_if(|(key, _)| *key == row.0)?.1);
+        self.hidden_bytes = hidden.map(|value| value.len()).sum();
         Some(Ok(row))
     }
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_engine::{Engine, Space};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
@@ -34,6 +35,7 @@ const ABSENCE_MAX: Duration = Duration::from_secs(120);
 
 pub(crate) struct Upkeep {
     groups: Groups,
+    engine: Arc<dyn Engine>,
     checkpoint: Arc<Checkpoint>,
     outcomes: Arc<RecentOutcomes>,
     keeper: Keeper,
@@ -72,6 +74,7 @@ impl Upkeep {
     pub(crate) fn new(groups: Groups, keeper: Keeper, resources: &Resources) -> Self {
         let mut upkeep = Self {
             groups,
+            engine: resources.engine.clone(),
             checkpoint: resources.checkpoint.clone(),
             outcomes: resources.outcomes.clone(),
             keeper,
@@ -160,6 +163,10 @@ impl Upkeep {
             Limits { kept: self.timing.log_kept_bytes, max: self.timing.log_bytes_max };
         if self.keeper.size_bytes() <= limits.kept {
             return;
+        }
+        // A snapshot for a member that is far behind costs less than refused writes.
+        if self.engine.space() != Space::Ample {
+            limits.max = limits.max.min(limits.kept + self.timing.segment_size_bytes);
         }
         let (wanted, sent_bytes) = self.wanted();
         // A member catches up when its snapshot arrives faster than the log grows, however large the snapshot is.

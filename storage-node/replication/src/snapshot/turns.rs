@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stator_engine::Engine;
+use stator_engine::{Engine, Space};
 use tokio::time::{Instant, sleep};
 
 use crate::ids::GroupId;
@@ -63,7 +63,7 @@ impl Turn {
 
 /// Whether a snapshot of `group` must not take more disk space now.
 pub(crate) fn lacks_space(engine: &dyn Engine, group: GroupId) -> bool {
-    group != GroupId::META && engine.is_short_of_space()
+    group != GroupId::META && engine.space() == Space::Short
 }
 
 /// Waits until a snapshot of `group` may take more disk space. Meanwhile the engine frees the rows that earlier steps have deleted.

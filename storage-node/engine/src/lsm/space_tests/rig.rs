@@ -24,10 +24,10 @@ use crate::fixtures::key;
 use crate::lsm::compactor::Compactor;
 use crate::lsm::levels::{Edit, LAST, Target};
 use crate::lsm::output::Output;
-use crate::lsm::state::{Core, Work};
+use crate::lsm::state::{Cause, Core, Work};
 use crate::lsm::trees::{Disk, Trees};
 use crate::lsm::{LsmEngine, compact, create, cut, empty, flush};
-use crate::{Direction, Engine as _, EngineOptions, Keyspace, WriteBatch};
+use crate::{Direction, Engine as _, EngineOptions, Keyspace, Space, WriteBatch};
 
 pub(super) const FILE_BYTES: u64 = 128 << 10;
 
@@ -183,7 +183,9 @@ impl Node<'_> {
         }
         let target = if level == 0 { Target::Newest } else { Target::Level(level) };
         let edit = Edit { target, ..Edit::adding(output.finish().unwrap()) };
-        trees.commit(core, vec![(Keyspace::Items, edit)], 0).unwrap();
+        trees
+            .commit(core, vec![(Keyspace::Items, edit)], Cause::Rows((Unbounded, Unbounded)))
+            .unwrap();
     }
 
     pub(super) fn drop_table(&mut self, table: u8) {
@@ -226,8 +228,8 @@ impl Node<'_> {
         let allowed = self.used_bytes() + self.engine.compaction_size_bytes() + FILE_BYTES / 2;
         self.rig.peak.store(0, Relaxed);
         let free_bytes = (self.engine.trees.disk.free_bytes)();
-        self.engine
-            .set_short_of_room(free_bytes < self.engine.compaction_size_bytes() + 2 * FILE_BYTES);
+        let is_short = free_bytes < self.engine.compaction_size_bytes() + 2 * FILE_BYTES;
+        self.engine.set_space(if is_short { Space::Short } else { Space::Ample });
         let mut has_worked = false;
         for keyspace in Keyspace::ALL {
             // A step lists all files, which is slow, and most tests have only items.
@@ -291,7 +293,7 @@ impl Node<'_> {
     }
 
     pub(super) fn is_short(&self) -> bool {
-        self.engine.core.is_short()
+        self.engine.core.space() == Space::Short
     }
 
     pub(super) fn used_bytes(&self) -> u64 {

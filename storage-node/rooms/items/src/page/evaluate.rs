@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use stator_catalog::Table;
 use stator_catalog::message::{PageOutcome, Refusal};
-use stator_engine::{Direction, EngineSnapshot, Keyspace};
+use stator_engine::{Direction, EngineSnapshot, Step};
 use stator_model::capacity::read_units;
 use stator_table::codec_json::item_to_json;
 use stator_table::keys::storage_id_of;
@@ -19,8 +19,9 @@ use super::source::Fetch;
 /// How long a partition works on a page before it answers, so that the router does not take it for dead. The router then asks
 /// for the rest.
 pub(super) const TIME_SLICE: Duration = Duration::from_millis(500);
-/// Items between two chances for other tasks. Decoding and filtering an item takes a few microseconds.
-const ITEMS_BETWEEN_YIELDS: u32 = 64;
+/// The work between two chances for other tasks. An item counts as its size, plus `ITEM_BYTES`.
+const BYTES_BETWEEN_YIELDS: u32 = 128 << 10;
+const ITEM_BYTES: u32 = 2 << 10;
 
 /// How much of a page one partition may still fill.
 #[derive(Debug, Clone, Copy)]
@@ -31,28 +32,39 @@ pub(super) struct PageBudget {
     pub(super) first_always: bool,
 }
 
+/// Fails at `deadline` only if it has found nothing but deleted items, because a page cannot end before its first item.
 pub(super) async fn evaluate_page(
     state: &dyn EngineSnapshot,
-    table_key: &TableKey,
+    (table, table_key): (&Table, &TableKey),
     range: &KeyRange,
     query: &PageQuery,
     room: PageBudget,
     fetch: Option<Fetch<'_>>,
-    table: &Table,
+    deadline: Instant,
 ) -> Result<PageOutcome, Refusal> {
     let direction = if query.backward { Direction::Backward } else { Direction::Forward };
     let (lower, upper) = borrowed(range);
-    let mut entries = state.scan(Keyspace::Items, lower, upper, direction);
+    let mut entries = state.walk_items(lower, upper, direction);
     let (rules, started) = (table.item_rules(), Instant::now());
     let mut out = PageOutcome::default();
-    let mut items = Vec::new();
+    let (mut items, mut work_bytes) = (Vec::new(), 0);
     if room.limit == 0 {
         out.stopped = true;
         return Ok(out);
     }
     loop {
         let Some(entry) = entries.next() else { break };
-        let (key, value) = entry?;
+        let Step::Row(key, value) = entry? else {
+            if out.scanned_count > 0 && started.elapsed() > TIME_SLICE {
+                out.stopped = true;
+                break;
+            }
+            if Instant::now() >= deadline {
+                return Err(Refusal::NotExecuted);
+            }
+            yield_now().await;
+            continue;
+        };
         let stored = table_key.open_item(&key, value)?;
         let item = match fetch {
             Some(fetch) => fetch.item(state, table_key, &key)?,
@@ -97,7 +109,9 @@ pub(super) async fn evaluate_page(
             out.stopped = true;
             break;
         }
-        if out.scanned_count.is_multiple_of(ITEMS_BETWEEN_YIELDS) {
+        work_bytes += ITEM_BYTES + size + fetched;
+        if work_bytes >= BYTES_BETWEEN_YIELDS {
+            work_bytes = 0;
             yield_now().await;
         }
     }

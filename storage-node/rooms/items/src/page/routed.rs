@@ -55,7 +55,8 @@ impl Items {
         let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
         let key = self.cluster.serving_key(table)?;
-        let outcome = evaluate_page(&*state, &key, range, query, room, fetch, table).await;
+        let outcome =
+            evaluate_page(&*state, (table, &key), range, query, room, fetch, deadline).await;
         if !query.consistent {
             local.check_readable()?;
         }
