@@ -129,6 +129,28 @@ def test_an_expired_item_can_be_saved_by_an_update_and_is_removed_when_its_time_
     assert "Item" in fast.client.get_item(TableName=name, Key={"pk": {"S": "saved"}}, ConsistentRead=True)
 
 
+def test_a_table_is_read_once_and_then_only_where_it_changes(fast):
+    name = expiring_table(fast)
+    later, past = ({"N": str(int(time.time()) + seconds)} for seconds in (YEAR, -10))
+    for first in range(0, 1000, 25):
+        items = [{"pk": {"S": str(n)}, "expires": later} for n in range(first, first + 25)]
+        fast.client.batch_write_item(RequestItems={name: [{"PutRequest": {"Item": item}} for item in items]})
+    clock = expiring_table(fast)
+
+    def sweep(times):
+        for _ in range(times):
+            fast.client.put_item(TableName=clock, Item={"pk": {"S": "tick"}, "expires": past})
+            until("a sweep", lambda: not fast.client.scan(TableName=clock)["Items"])
+
+    sweep(3)
+    read = fast.metric("stator_time_to_live_read_item_count_total", table=name)
+    sweep(2)
+    assert 1000 <= read == fast.metric("stator_time_to_live_read_item_count_total", table=name)
+    fast.client.put_item(TableName=name, Item={"pk": {"S": "7"}, "expires": past})
+    until("gone", lambda: "Item" not in fast.client.get_item(TableName=name, Key={"pk": {"S": "7"}}))
+    assert fast.metric("stator_time_to_live_read_item_count_total", table=name) < read + 600
+
+
 def read_all(node, arn):
     records = []
     for shard in node.streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]:

@@ -43,6 +43,7 @@ pub struct TableMetrics {
     returned_bytes: Family<OfOperation, Counter>,
     returned_records: Family<OfTable, Counter>,
     time_to_live_deleted: Family<OfTable, Counter>,
+    time_to_live_read: Family<OfTable, Counter>,
     transaction_conflict: Family<OfTable, Counter>,
 }
 
@@ -95,6 +96,11 @@ impl TableMetrics {
             TIME_TO_LIVE_DELETED,
             "Items that expired and were deleted (TimeToLiveDeletedItemCount)",
             metrics.time_to_live_deleted.clone(),
+        );
+        registry.register(
+            "time_to_live_read_item_count",
+            "Items that were read to find the expired ones",
+            metrics.time_to_live_read.clone(),
         );
         registry.register(
             TRANSACTION_CONFLICT,
@@ -244,6 +250,7 @@ impl TableMetrics {
         let label = OfTable::named(table);
         self.returned_records.remove(&label);
         self.time_to_live_deleted.remove(&label);
+        self.time_to_live_read.remove(&label);
         self.transaction_conflict.remove(&label);
     }
 
@@ -251,6 +258,11 @@ impl TableMetrics {
     pub fn expired(&self, table: &str) {
         let counter = &self.time_to_live_deleted;
         counter.get_or_create(&OfTable::named(table)).inc();
+    }
+
+    /// Counts items of `table` that were read to find the expired ones.
+    pub fn read_for_expiry(&self, table: &str, items: u64) {
+        self.time_to_live_read.get_or_create(&OfTable::named(table)).inc_by(items);
     }
 
     /// Counts an action on an item of `table` that was refused because of a transaction.
