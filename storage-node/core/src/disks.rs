@@ -3,8 +3,10 @@
 //! A group refuses writes that add data while a voter that would store them is short of space. If the other voters have ample space,
 //! the full node pauses its replica instead, and the group goes on without it. `rooms/health/src/disks.rs` asks the other nodes.
 
+mod pace;
 mod survey;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,8 +16,11 @@ use stator_catalog::rows::PartitionRow;
 use stator_catalog::{CatalogState, Table};
 use stator_model::error::ApiError;
 use stator_replication::GroupId;
+use stator_table::keys::StorageId;
 use stator_volume::disk::{Disk, shortage_text};
+use tokio::time::Instant;
 
+use self::pace::Pace;
 use self::survey::is_nearly_full;
 pub use self::survey::{PeerDisk, Survey};
 use super::Cluster;
@@ -28,13 +33,16 @@ pub struct Disks {
     /// Whether `survey` has a short disk. Every write reads this.
     is_peer_short: AtomicBool,
     avoids_leading: AtomicBool,
+    pace: Mutex<Pace>,
+    /// Whether `pace` limits any group. Every write reads this.
+    is_pacing: AtomicBool,
 }
 
 impl Disks {
     /// Begins with this node's disk, and knows nothing of other nodes.
     pub fn new(own: Disk) -> Self {
-        let (is_peer_short, avoids_leading) = Default::default();
-        Self { own, survey: Mutex::default(), is_peer_short, avoids_leading }
+        let (survey, is_peer_short, avoids_leading, pace, is_pacing) = Default::default();
+        Self { own, survey, is_peer_short, avoids_leading, pace, is_pacing }
     }
 
     /// Replaces what this node knows of the others.
@@ -52,6 +60,21 @@ impl Disks {
     /// Whether this node's disk is nearly full, and other nodes have the space to lead in its place.
     pub fn avoids_leading(&self) -> bool {
         self.avoids_leading.load(Ordering::Relaxed)
+    }
+
+    /// Whether the writes to any group are slowed down, while a tight disk frees its garbage.
+    pub fn is_pacing(&self) -> bool {
+        self.is_pacing.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time until which a write of `table` that adds data to `group` should wait.
+    pub fn turn_of(&self, table: StorageId, group: GroupId) -> Option<Instant> {
+        self.pace.lock().turn(table, group)
+    }
+
+    /// Counts a write that has added `bytes`, for [`Self::turn_of`].
+    pub fn charge(&self, table: StorageId, group: GroupId, bytes: f64) {
+        self.pace.lock().charge(table, group, bytes, Instant::now());
     }
 
     fn survey(&self) -> Arc<Survey> {
@@ -76,7 +99,21 @@ impl Cluster {
             paused.extend(is_paused.then_some(*id));
         }
         self.disks.avoids_leading.store(avoids_leading, Ordering::Relaxed);
+        self.adapt_pace(&survey, &state, own);
         paused
+    }
+
+    /// Each node takes an equal share of a group's rate, because clients send their writes to any node.
+    fn adapt_pace(&self, survey: &Survey, state: &CatalogState, own: &DiskStatus) {
+        let me = (self.node_id(), own, self.engine.is_reclaiming());
+        let nodes = survey.peers.len() as u64 + 1;
+        let rates = BTreeMap::from_iter(state.groups.values().filter_map(|row| {
+            let is_paused = self.groups.get(row.group_id).is_some_and(|it| it.replica.is_paused());
+            let me = (me.0, me.1, me.2 && !is_paused);
+            Some((row.group_id, survey.write_rate(me, (row.group_id, &row.voters))? / nodes))
+        }));
+        self.disks.is_pacing.store(!rates.is_empty(), Ordering::Relaxed);
+        self.disks.pace.lock().rates = rates;
     }
 
     /// Refuses more data for a partition while a disk is short that would hold it, or a global index of its table.

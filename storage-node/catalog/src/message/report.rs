@@ -33,6 +33,9 @@ pub struct NodeReport {
     /// The bytes of its engine. Since format level 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine_bytes: Option<u64>,
+    /// Whether its engine is freeing the space of deleted and overwritten rows. Older versions do not report it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_reclaiming: bool,
     /// The node's clock in milliseconds since 1970. Older versions do not report it.
     pub clock_millis: Option<u64>,
     /// The node's wall time; `None` after an unconfirmed clock jump. Older versions do not report it.

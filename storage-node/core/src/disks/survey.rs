@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_admin_api::DiskStatus;
 use stator_replication::{GroupId, NodeId};
+use stator_volume::disk::margin_bytes;
 
-/// A disk has ample space if this part of it is usable, or else [`AMPLE_BYTES_MAX`].
-const AMPLE_PART: u64 = 10;
-const AMPLE_BYTES_MAX: u64 = 4 << 30;
+use super::pace::bytes_per_second;
 
 /// What the other nodes have last reported about their disks.
 #[derive(Debug, Default)]
@@ -25,18 +24,16 @@ pub struct PeerDisk {
     pub disk: DiskStatus,
     /// The groups whose entries the node refuses.
     pub paused: BTreeSet<GroupId>,
+    /// Whether its engine is freeing the space of deleted and overwritten rows.
+    pub is_reclaiming: bool,
 }
 
 /// A group as the catalog has it.
 pub(super) type Group<'a> = (GroupId, &'a [NodeId]);
 
-fn ample_bytes(disk: &DiskStatus) -> u64 {
-    (disk.size_bytes / AMPLE_PART).min(AMPLE_BYTES_MAX)
-}
-
 /// Whether a node should leave its leaderships to nodes with ample space. It gives them up before it has to refuse their writes.
 pub(super) fn is_nearly_full(disk: &DiskStatus, was_nearly_full: bool) -> bool {
-    let enough_bytes = ample_bytes(disk) / if was_nearly_full { 1 } else { 2 };
+    let enough_bytes = margin_bytes(disk) / if was_nearly_full { 1 } else { 2 };
     disk.is_short || disk.usable_bytes() < enough_bytes
 }
 
@@ -47,7 +44,7 @@ impl Survey {
     pub(super) fn has_ample_majority(&self, (group, voters): Group<'_>) -> bool {
         let is_ample = |voter: &&NodeId| {
             let disk = self.peers.get(voter).map(|peer| &peer.disk);
-            disk.is_some_and(|disk| !disk.is_short && disk.usable_bytes() >= ample_bytes(disk))
+            disk.is_some_and(|disk| !disk.is_short && disk.usable_bytes() >= margin_bytes(disk))
                 && !self.behind.contains(&(group, **voter))
         };
         voters.iter().filter(is_ample).count() > voters.len() / 2
@@ -61,6 +58,18 @@ impl Survey {
         own.is_short
             && (self.has_ample_majority(group)
                 || is_exhausted && self.behind.contains(&(group.0, me)))
+    }
+
+    /// Returns the bytes a second that the tightest voter of a group can take until it has freed its garbage, if there is a limit.
+    pub(super) fn write_rate(
+        &self,
+        (me, own, is_reclaiming): (NodeId, &DiskStatus, bool),
+        (group, voters): Group<'_>,
+    ) -> Option<u64> {
+        let peers = voters.iter().filter_map(|voter| self.peers.get(voter));
+        let peers = peers.filter(|peer| peer.is_reclaiming && !peer.paused.contains(&group));
+        let own = Some(own).filter(|_| is_reclaiming && voters.contains(&me));
+        peers.map(|peer| &peer.disk).chain(own).filter_map(bytes_per_second).min()
     }
 
     /// Returns the voter whose disk keeps a group from taking more data. `is_paused` says whether this node has paused its replica.
@@ -99,7 +108,7 @@ mod tests {
 
     /// The nodes from 2 on have this much free space.
     fn survey(free: &[u64], behind: &[u64]) -> Survey {
-        let peer = |free: &u64| PeerDisk { disk: disk(*free), paused: BTreeSet::new() };
+        let peer = |free: &u64| PeerDisk { disk: disk(*free), ..PeerDisk::default() };
         Survey {
             peers: (2..).map(NodeId).zip(free.iter().map(peer)).collect(),
             behind: behind.iter().map(|node| (GROUP.0, NodeId(*node))).collect(),
@@ -114,6 +123,23 @@ mod tests {
         assert!(!pauses(99, &[200, 199], &[]), "the disks fill up together");
         assert!(!pauses(99, &[900], &[]), "a voter is away");
         assert!(!pauses(99, &[900, 900], &[3]), "a voter is behind");
+    }
+
+    #[test]
+    fn writes_slow_down_only_for_a_tight_voter_that_has_garbage_to_free() {
+        let is_limited = |free, is_reclaiming, is_paused: bool| {
+            let paused = is_paused.then_some(GROUP.0).into_iter().collect();
+            let peers = [(NodeId(2), PeerDisk { disk: disk(free), paused, is_reclaiming })].into();
+            let survey = Survey { peers, ..Survey::default() };
+            survey.write_rate((ME, &disk(900), true), GROUP).is_some()
+        };
+        assert!(is_limited(399, true, false));
+        assert!(!is_limited(400, true, false));
+        assert!(
+            !is_limited(399, false, false),
+            "live items fill the disk, so waiting frees nothing"
+        );
+        assert!(!is_limited(99, true, true), "a paused replica stores nothing");
     }
 
     #[test]

@@ -61,7 +61,9 @@ impl Health {
         for (node, report) in reports {
             let disk = report.node.disk.clone().unwrap_or_default();
             let paused = report.node.paused_groups.iter().copied().map(GroupId).collect();
-            survey.peers.insert(*node, PeerDisk { disk, paused });
+            survey
+                .peers
+                .insert(*node, PeerDisk { disk, paused, is_reclaiming: report.is_reclaiming });
             let is_ready = report.node.state == NodeState::Ready;
             let unable = if is_ready { &report.stalled } else { &report.holds };
             survey.behind.extend(unable.iter().map(|group| (*group, *node)));

@@ -25,6 +25,7 @@
 pub mod collections;
 pub mod decide;
 mod known;
+mod pace;
 pub mod page;
 mod read;
 pub mod write;

@@ -28,7 +28,7 @@ use stator_table::Image;
 use stator_table::WriteOperation;
 use stator_table::keys::StorageId;
 use stator_throughput::hot_keys::Access;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::Items;
 use super::decide::{Allowed, Asker, Refused, Verdict, Why, decide};
@@ -94,10 +94,15 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
+        if let Some(turn) = self.turn_of([write], deadline) {
+            sleep_until(turn).await;
+        }
         let routed = self
             .route_write(write, Arc::clone(&write.table), self.cluster.request_id(), deadline)
             .await?;
-        self.write_routed(routed, false, deadline).await
+        let outcome = self.write_routed(routed, false, deadline).await?;
+        self.charge_disks(write, outcome.units);
+        Ok(outcome)
     }
 
     /// Sends a write until it has a result. `is_unknown` says whether an earlier attempt on this route may have been executed.

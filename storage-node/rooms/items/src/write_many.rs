@@ -15,7 +15,7 @@ use stator_model::error::ApiError;
 use stator_model::value::item_size_bytes;
 use stator_replication::{GroupId, NodeId};
 use stator_table::WriteAction;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::Items;
 use super::write::{ItemWrite, RoutedWrite};
@@ -44,6 +44,9 @@ impl Items {
         writes: &[&ItemWrite],
         deadline: Instant,
     ) -> Vec<Result<WriteOutcome, ApiError>> {
+        if let Some(turn) = self.turn_of(writes.iter().copied(), deadline) {
+            sleep_until(turn).await;
+        }
         let may_share = self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES;
         let (mut by_node, mut alone) = (BTreeMap::<NodeId, Together<'_>>::new(), Vec::new());
         for (place, write) in writes.iter().copied().enumerate() {
@@ -67,7 +70,12 @@ impl Items {
             .into_iter()
             .map(async |(place, write)| (place, self.write(write, deadline).await));
         let (shared, mut results) = join(shared, join_all(alone)).await;
-        results.extend(shared.into_iter().flatten());
+        for (place, result) in shared.into_iter().flatten() {
+            if let Some((write, outcome)) = writes.get(place).zip(result.as_ref().ok()) {
+                self.charge_disks(write, outcome.units);
+            }
+            results.push((place, result));
+        }
         results.sort_unstable_by_key(|(place, _)| *place);
         results.into_iter().map(|(_, result)| result).collect()
     }

@@ -185,6 +185,7 @@ impl Status {
             holds: self.cluster.replication.held_groups(),
             gives_up: self.health.gives_up(),
             engine_bytes: self.cluster.engine.size_bytes(),
+            is_reclaiming: self.cluster.engine.is_reclaiming(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
             steady_millis: self.cluster.steady_millis(),
             vitals: Some(self.health.vitals()),

@@ -16,7 +16,7 @@ use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::GroupId;
 use stator_table::keys::StorageId;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{TransactAction, TransactWrite, Transactions};
@@ -36,6 +36,10 @@ impl Transactions {
         request: &TransactWrite,
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
+        let writes = || request.actions.iter().map(|action| &action.write);
+        if let Some(turn) = self.items.turn_of(writes(), deadline) {
+            sleep_until(turn).await;
+        }
         let mut request_id = self.cluster.request_id();
         let (mut record, fingerprint) = match &request.token {
             Some(token) => (record_of_token(&token.token), token.fingerprint),
@@ -75,7 +79,12 @@ impl Transactions {
             });
             let routed = RoutedRun { transactions: self, message };
             match Box::pin(self.cluster.route_on(&routed, deadline, &mut unknown)).await {
-                Ok(written) => return Ok(written),
+                Ok(written) => {
+                    for (write, charge) in writes().zip(&written.charges) {
+                        self.items.charge_disks(write, f64::from(charge.size_bytes) / 1_024.0);
+                    }
+                    return Ok(written);
+                }
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => {
                     let mut renewed = BTreeMap::new();
