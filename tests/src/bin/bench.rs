@@ -32,6 +32,8 @@ mod machine;
 mod network;
 #[path = "bench/page.rs"]
 mod page;
+#[path = "bench/reads.rs"]
+mod reads;
 #[path = "bench/scale.rs"]
 mod scale;
 #[path = "bench/servers.rs"]
@@ -96,6 +98,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures the cost of ten policies and encryption.
     #[arg(long)]
     access: bool,
+    /// Instead of all rows, measures polls behind deleted items, and reads from a slow disk.
+    #[arg(long)]
+    reads: bool,
     /// Instead of all rows, measures the cost of contributor insights.
     #[arg(long)]
     insights: bool,
@@ -208,6 +213,9 @@ fn main() -> Result<()> {
     }
     if let Some(items) = options.latency {
         return latency::run(&runtime, &options, items);
+    }
+    if options.reads {
+        return runtime.block_on(reads::run(&options));
     }
     if options.access {
         return access::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));

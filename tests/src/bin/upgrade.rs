@@ -8,6 +8,8 @@
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
 #![expect(clippy::indexing_slicing, reason = "of JSON, where a member that is missing is null")]
 
+#[path = "upgrade/applications.rs"]
+mod applications;
 #[path = "upgrade/caches.rs"]
 mod caches;
 #[path = "upgrade/levels.rs"]
@@ -45,11 +47,14 @@ struct Options {
     /// Folder with those of the newer one.
     #[arg(long)]
     new: PathBuf,
+    /// Also rolls back and forward under the application workloads, which need the features of 0.4.
+    #[arg(long)]
+    applications: bool,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Options { old, new } = Options::parse();
+    let Options { old, new, applications } = Options::parse();
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let program = |folder: &Path| folder.join("storage-node");
     let (old_node, new_node) = (program(&old), program(&new));
@@ -58,6 +63,9 @@ async fn main() -> Result<()> {
         cluster.wait_ready(number, LIMIT).await?;
     }
     roll_storage(&mut cluster, &old_node, &new_node).await?;
+    if applications {
+        applications::roll(&mut cluster, &old_node, &new_node).await?;
+    }
     caches::roll(&cluster, folder.path(), &old, &new).await?;
     levels::check(&mut cluster, &old_node, &new_node).await
 }
@@ -119,11 +127,7 @@ async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Re
     let start = Instant::now();
     for (way, program) in [("forward", new), ("back", old), ("forward again", new)] {
         for number in 0..NODES {
-            cluster.terminate(number, LIMIT).await?;
-            cluster.use_program(program);
-            cluster.start_node(number)?;
-            cluster.wait_ready(number, LIMIT).await?;
-            wait_replicated(cluster).await?;
+            replace(cluster, number, program).await?;
             let went_on = load.registers.wait_for_writes(SOME_WRITES, LIMIT).await;
             went_on.with_context(|| format!("no writes after node {number} went {way}"))?;
             tour::run(&load.endpoints, &format!("{}-{number}", way.replace(' ', "-"))).await?;
@@ -131,6 +135,15 @@ async fn roll_storage(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Re
         println!("storage nodes went {way}: {:.0?} since the start", start.elapsed());
     }
     load.stop_and_judge("storage nodes").await
+}
+
+/// Restarts a node with another program, and waits until it has caught up.
+async fn replace(cluster: &mut NodeProcesses, number: usize, program: &Path) -> Result<()> {
+    cluster.terminate(number, LIMIT).await?;
+    cluster.use_program(program);
+    cluster.start_node(number)?;
+    cluster.wait_ready(number, LIMIT).await?;
+    wait_replicated(cluster).await
 }
 
 /// Checks that nothing was lost, and that no request failed for good.

@@ -73,6 +73,8 @@ enum Subject {
     Migration,
     /// The cost of ten policies and encryption.
     Access,
+    /// Polls behind deleted items, and reads from a slow disk. It needs Linux and a C compiler.
+    Reads,
     /// The cost of contributor insights.
     Insights,
     /// Each application workload on three nodes, with every answer checked.
@@ -149,6 +151,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Growth)) => return at_scale("growth", options),
         (None, Some(Subject::Classes)) => return at_scale("classes", options),
         (None, Some(Subject::Vectors)) => return vectors(options),
+        (None, Some(Subject::Reads)) => bench.arg("--reads"),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),

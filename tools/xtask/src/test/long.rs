@@ -162,7 +162,7 @@ pub(super) fn upgrade() -> Result<()> {
 pub(super) fn soaks() -> Result<()> {
     let [first_release, ..] = upgrade::RELEASES;
     xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;
-    xtask(&["soak-store", "--turnover=10", "--disk-mib=4096"])?;
+    xtask(&["soak-store", "--turnover=10", "--disk-mib=1024"])?;
     xtask(&["soak", "--seconds=60", "--seed=1"])?;
     xtask(&["promotions", "--kills=5"])?;
     xtask(&["fuzz-requests", "--seconds=30", "--seed=1"])?;
