@@ -20,6 +20,8 @@ use crate::node_processes::NodeProcesses;
 const PAUSE: Duration = Duration::from_millis(100);
 /// A part of the message with which a node refuses a write for lack of disk space.
 const LOW_ON_SPACE: &str = "is low on space";
+/// The same for a write that is throttled until compactions have caught up.
+const COMPACTING: &str = "nearly full disk frees";
 
 /// An endpoint that uses one node until a request fails there, and then the next.
 pub struct Nodes {
@@ -37,6 +39,8 @@ pub struct Observed {
     pub refused_for_space: u64,
     /// The message of the first of those.
     pub first_refusal: Option<String>,
+    /// The writes that were throttled while a disk freed its garbage.
+    pub throttled_for_compactions: u64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -48,7 +52,12 @@ impl Nodes {
     #[must_use]
     pub fn new(clients: Vec<Client>) -> Self {
         let latency = Histogram::new(3).expect("three digits are valid");
-        let observed = Observed { latency, refused_for_space: 0, first_refusal: None };
+        let observed = Observed {
+            latency,
+            refused_for_space: 0,
+            first_refusal: None,
+            throttled_for_compactions: 0,
+        };
         let observed = Arc::new(Mutex::new(observed));
         Self { clients: clients.into(), current: AtomicUsize::new(0), observed }
     }
@@ -92,6 +101,8 @@ impl Nodes {
                         return Outcome::Ok(body);
                     }
                     Answer::Refused { code, message, .. } => {
+                        lock(&self.observed).throttled_for_compactions +=
+                            u64::from(message.contains(COMPACTING));
                         return Outcome::Refused { code, message };
                     }
                     Answer::NotSent => self.unavailable(&String::from_utf8_lossy(&body)),

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 const FILL_SECONDS: u64 = 120;
 const FILL_SECONDS_BEYOND_CUSHION: u64 = 4;
 const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
-/// A table owes no more than this, because no write waits longer.
-const DEBT_MAX: Duration = Duration::from_secs(3);
+/// A table owes no more than this, so that one burst does not stop it for long.
+const DEBT_MAX: Duration = Duration::from_secs(15);
 
 /// Returns the rate of writes for a disk that is freeing garbage. `None` if it has ample space.
 pub(super) fn bytes_per_second(disk: &DiskStatus) -> Option<u64> {

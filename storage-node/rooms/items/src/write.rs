@@ -94,7 +94,7 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
-        if let Some(turn) = self.turn_of([write], deadline) {
+        if let Some(turn) = self.turn_of([write], deadline)? {
             sleep_until(turn).await;
         }
         let routed = self

@@ -44,8 +44,10 @@ impl Items {
         writes: &[&ItemWrite],
         deadline: Instant,
     ) -> Vec<Result<WriteOutcome, ApiError>> {
-        if let Some(turn) = self.turn_of(writes.iter().copied(), deadline) {
-            sleep_until(turn).await;
+        match self.turn_of(writes.iter().copied(), deadline) {
+            Ok(None) => {}
+            Ok(Some(turn)) => sleep_until(turn).await,
+            Err(error) => return writes.iter().map(|_| Err(error.clone())).collect(),
         }
         let may_share = self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES;
         let (mut by_node, mut alone) = (BTreeMap::<NodeId, Together<'_>>::new(), Vec::new());

@@ -37,7 +37,7 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
         let writes = || request.actions.iter().map(|action| &action.write);
-        if let Some(turn) = self.items.turn_of(writes(), deadline) {
+        if let Some(turn) = self.items.turn_of(writes(), deadline)? {
             sleep_until(turn).await;
         }
         let mut request_id = self.cluster.request_id();

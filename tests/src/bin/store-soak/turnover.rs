@@ -59,6 +59,7 @@ pub(crate) async fn run(cluster: &mut NodeProcesses, options: &Options, times: u
     let mut watch = Watch::new(cluster, running.progress());
     let loaded = running.beside(watch.load(disk_mib, live_mib, times)).await;
     let observed = nodes.observed();
+    println!("{} writes were throttled for compactions", observed.throttled_for_compactions);
     let refusals = observed.first_refusal.map(|first| {
         format!(
             "{} writes were refused for space, the first with {first}",
