@@ -216,13 +216,8 @@ def test_scans(client, sorted_table, invalid, parameters, message):
 
 
 def test_batches_of_nothing_and_of_too_much(client, hash_table, sorted_table, invalid):
-    for call in (client.batch_get_item, client.batch_write_item):
-        invalid(
-            f"{PREFIX}Value '{{}}' at 'requestItems' failed to satisfy constraint: "
-            "Member must have length greater than or equal to 1",
-            call,
-            RequestItems={},
-        )
+    for name, call in (("BatchGetItem", client.batch_get_item), ("BatchWriteItem", client.batch_write_item)):
+        invalid(f"The requestItems parameter is required for {name}", call, RequestItems={})
     keys = [{"pk": s(str(number))} for number in range(101)]
     invalid(
         f"{PREFIX}Value '[...]' at 'requestItems.{hash_table}.member.keys' failed to satisfy constraint: "

@@ -226,10 +226,10 @@ def test_limits_that_are_just_kept(check, refused):
 @pytest.mark.parametrize(
     ("names", "values", "message"),
     [
-        ({}, None, "ExpressionAttributeNames must not be empty"),
-        ({"x": "s"}, None, 'ExpressionAttributeNames contains invalid key: Syntax error; key: "x"'),
-        (None, {}, "ExpressionAttributeValues must not be empty"),
-        (None, {"x": {"S": "a"}}, 'ExpressionAttributeValues contains invalid key: Syntax error; key: "x"'),
+        ({}, None, f"{DETECTED}ExpressionAttributeNames must not be empty"),
+        ({"x": "s"}, None, f'{DETECTED}ExpressionAttributeNames contains invalid key: Syntax error; key: "x"'),
+        (None, {}, f"{DETECTED}ExpressionAttributeValues must not be empty"),
+        (None, {"x": {"S": "a"}}, f'{DETECTED}ExpressionAttributeValues contains invalid key: Syntax error; key: "x"'),
         (
             None,
             {":s": {}},

@@ -23,6 +23,13 @@ def test_condition(client, hash_table, pk, refused):
     assert "Item" in client.get_item(TableName=hash_table, Key={"pk": pk}, ConsistentRead=True)
 
 
+def test_a_failed_condition_with_the_item_has_its_message(client, hash_table, pk, refused):
+    client.put_item(TableName=hash_table, Item={"pk": pk})
+    failing = {"ConditionExpression": "attribute_not_exists(pk)", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
+    answer = refused(client.delete_item, TableName=hash_table, Key={"pk": pk}, **failing).response
+    assert (answer["message"], answer["Item"]) == ("The conditional request failed", {"pk": pk})
+
+
 def test_a_condition_on_a_missing_item(client, hash_table, pk, refused):
     client.delete_item(TableName=hash_table, Key={"pk": pk}, ConditionExpression="attribute_not_exists(pk)")
     answer = refused(

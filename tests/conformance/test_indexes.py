@@ -658,6 +658,11 @@ def create_index(client, table, attributes, settings):
     )
 
 
+def test_an_index_that_is_added_cannot_change_the_type_of_an_attribute(client, make_table, refused):
+    answer = refused(create_index, client, make_table("pk:S sk:S"), "sk:N", index("added", ["sk"]))
+    assert answer.message.startswith("One or more parameter values were invalid: Attributes cannot be redefined.")
+
+
 def test_an_index_that_is_added_is_filled_and_then_follows(client, make_table, refused):
     table = make_table("pk:S sk:S")
     for number in range(300):

@@ -193,6 +193,41 @@ def test_no_token_behind_the_last_whole_key(client, filled, pk):
         assert (seen, token) == (keys, {"NextToken": None})
 
 
+@pytest.mark.parametrize(
+    ("condition", "pages"),
+    [
+        ("sk BETWEEN 'k1' AND 'k2'", ["1", "2"]),
+        ("sk BETWEEN 'k1' AND 'k2' ORDER BY sk DESC", ["2", "1"]),
+        ("sk <= 'k1'", ["0", "1"]),
+        ("sk >= 'k8' ORDER BY sk DESC", ["9", "8"]),
+        ("(sk = 'k0' OR sk BETWEEN 'k4' AND 'k5')", ["0", "4", "5"]),
+        ("sk < 'k2'", ["0", "1", ""]),
+        ("sk > 'k7' ORDER BY sk DESC", ["9", "8", ""]),
+        ("begins_with(sk, 'k1')", ["1", ""]),
+    ],
+)
+def test_a_page_that_ends_on_the_last_inclusive_bound_has_no_token(client, filled, pk, condition, pages):
+    statement, seen, token = f'SELECT sk FROM "{filled}" WHERE pk = ? AND {condition}', [], {}
+    while token or not seen:
+        answer = execute(client, statement, pk, Limit=1, ConsistentRead=True, **token)
+        seen.append("".join(item["sk"]["S"][-1] for item in answer["Items"]))
+        token = {name: answer[name] for name in ["NextToken"] if name in answer}
+    assert seen == pages
+
+
+@pytest.mark.parametrize(
+    ("condition", "parameters", "expected"),
+    [
+        ("AND (sk = 'k1' OR n = 2) AND (sk = 'k2' OR n = 1)", [], "12"),
+        ("AND sk = 'k1'", [{"S": "surplus"}], "1"),
+        ("AND sk < 'k2' AND attribute_exists(n) = attribute_exists(m)", [], "01"),
+        ("AND sk < 'k2' ORDER BY sk DESC NULLS LAST", [], "10"),
+    ],
+)
+def test_unusual_statements_that_the_service_runs(sort_keys, condition, parameters, expected):
+    assert sort_keys(condition, *parameters) == expected
+
+
 def test_several_partition_keys(client, run, hash_table, pk):
     keys = [f"{pk['S']}-{number}" for number in range(4)]
     for key in keys:
@@ -625,6 +660,27 @@ def test_batch_errors_are_of_each_statement(batch, client, hash_table, pk):
         ("ValidationError", "Where clause does not contain a mandatory equality on all key attributes", None),
         (None, None, hash_table),
     ]
+
+
+def test_an_invalid_parameter_fails_only_its_statement(batch, client, hash_table, pk):
+    read = {"TableName": hash_table, "Key": {"pk": pk}}
+    assert "Item" not in client.get_item(**read)
+    insert = f"INSERT INTO \"{hash_table}\" VALUE {{'pk': ?}}"
+    bad, good = batch((insert, {"NULL": False}), (insert, pk))["Responses"]
+    message = "One or more parameter values were invalid: Null attribute value types must have the value of true"
+    assert (bad, good) == ({"Error": {"Code": "ValidationError", "Message": message}}, {"TableName": hash_table})
+    assert client.get_item(**read, ConsistentRead=True)["Item"] == {"pk": pk}
+
+
+@pytest.mark.endpoints("node")
+def test_the_statements_that_only_stator_runs_keep_running(request, run, batch, client, hash_table, pk):
+    if request.config.getoption("--endpoint"):
+        pytest.skip("DynamoDB refuses them")
+    client.put_item(TableName=hash_table, Item={"pk": pk, "größe": {"N": "5"}})
+    run(f'UPDATE "{hash_table}" SET n = 1 WHERE pk IN [?]', pk)
+    (answer,) = batch((f'SELECT größe FROM "{hash_table}" WHERE pk = ? AND n = 1', pk))["Responses"]
+    assert answer["Item"] == {"größe": {"N": "5"}}
+    assert run(f'SELECT * FROM "{hash_table}" WHERE pk = ?', {"S": "x" * 2049}) == []
 
 
 def test_a_batch_names_the_table_whose_item_an_update_does_not_fit(batch, client, hash_table, pk):

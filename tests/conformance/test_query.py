@@ -216,6 +216,13 @@ def test_other_refusals(query, invalid, client, sorted_table, pk):
     )
 
 
+def test_a_table_without_a_sort_key_takes_no_start_key(client, refused, hash_table, pk):
+    condition = {"KeyConditionExpression": "pk = :pk", "ExpressionAttributeValues": {":pk": pk}}
+    answer = refused(client.query, TableName=hash_table, ExclusiveStartKey={"pk": pk}, **condition)
+    assert answer.code == "ValidationException"
+    assert answer.message.startswith("The provided exclusive start key is invalid")
+
+
 def test_pages_of_a_table_without_a_sort_key_come_to_an_end(client, hash_table, pk):
     client.put_item(TableName=hash_table, Item={"pk": pk})
     pages = client.get_paginator("query").paginate(

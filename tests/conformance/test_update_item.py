@@ -224,6 +224,16 @@ def test_expression_messages(client, hash_table, pk, refused, expression, values
     assert answer.message == DETECTED + message
 
 
+def test_the_size_of_an_update_leaves_out_stored_values(update, pk):
+    update("ADD ss :first", first={"SS": ["s" * 1000]})
+    others = len("pk") + len(pk["S"]) + len("ss") + 1001 + len("b")
+    assert len(update("SET b = :large ADD ss :one", large={"S": "x" * (409_600 - others)}, one={"SS": ["1"]})) == 2
+
+
+def test_a_blank_expression_is_a_syntax_error(update, refused):
+    assert refused(update, " ").message.endswith('Invalid UpdateExpression: Syntax error; token: "<EOF>", near: " "')
+
+
 def test_deep_parentheses_are_an_error_not_a_crash(client, hash_table, pk, refused):
     answer = refused(
         client.update_item,

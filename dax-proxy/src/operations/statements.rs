@@ -77,7 +77,7 @@ fn statements(call: &Call) -> Result<Vec<Option<Statement>>, ApiError> {
         Operation::BatchExecuteStatement => BatchExecuteStatementRequest::parse(&call.body)?
             .statements
             .iter()
-            .map(|one| parse(&one.statement, &one.parameters))
+            .map(|one| one.as_ref().ok().and_then(|one| parse(&one.statement, &one.parameters)))
             .collect(),
         _ => ExecuteTransactionRequest::parse(&call.body)?
             .transact_statements

@@ -45,7 +45,7 @@ pub enum ValidationScope {
     Bare,
     /// The text gets the prefix. These are the checks on the request alone: malformed numbers, empty and duplicate
     /// sets, `NULL: false`, too many levels, the syntax and size of expressions, redundant parentheses, operands that
-    /// must differ, placeholders that no expression uses, the rules of legacy parameters, illegal `ReturnValues`.
+    /// must differ, mistakes in the maps of placeholders, the rules of legacy parameters, illegal `ReturnValues`.
     Request,
 }
 

@@ -8,6 +8,7 @@ use crate::error::ApiError;
 use crate::limits;
 use crate::memcomparable;
 use crate::value::{AttributeValue, Item};
+use crate::wording;
 
 /// The types that a key attribute may have.
 #[derive(
@@ -143,6 +144,7 @@ impl KeySchema {
     ///
     /// # Errors
     /// As [`KeySchema::key_from_map`], in other words (docs/internals/dynamodb.md, "Query and Scan").
+    /// A table without a sort key takes no start key, because no item can follow it.
     pub fn start_key_from_map(&self, key: &Item) -> Result<PrimaryKey, ApiError> {
         if key.len() != self.attributes().count() {
             return Err(ApiError::validation("The provided starting key is invalid"));
@@ -152,7 +154,11 @@ impl KeySchema {
                 check_not_empty(attribute, value)?;
             }
         }
-        self.scan_start_key_from_map(key)
+        let start = self.scan_start_key_from_map(key)?;
+        if self.sort_key.is_none() {
+            return Err(ApiError::validation(wording::START_WITHOUT_SORT_KEY.fill(&[])));
+        }
+        Ok(start)
     }
 
     /// Reads the `ExclusiveStartKey` of a Scan of a table.

@@ -108,8 +108,9 @@ pub(crate) const CONDITIONAL_OPERATOR_JOINS_NOTHING: Text = Text {
               Expected has two or more elements",
     current: "ConditionalOperator can only be used when Filter or Expected has two or more elements",
 };
-/// A batch without a table; the operation's name follows. In the classic wording this is a broken constraint instead.
-pub(crate) const CURRENT_BATCH_OF_NOTHING: &str = "The requestItems parameter is required for ";
+/// A batch without a table; the operation's name follows. In the current wording, an empty BatchGetItem breaks a
+/// constraint instead.
+pub(crate) const BATCH_OF_NOTHING: &str = "The requestItems parameter is required for ";
 /// BatchGetItem with more than 100 keys of one table.
 pub(crate) const BATCH_GET_KEYS: Text = Text {
     classic: "1 validation error detected: Value '[...]' at 'requestItems.{table}.member.keys' failed to \
@@ -150,6 +151,12 @@ pub(crate) const KEY_CONDITIONS_TOO_MANY: Text =
     Text { classic: "Conditions can be of length 1 or 2 only", current: TOO_MANY_KEY_CONDITIONS };
 const TOO_MANY_KEY_CONDITIONS: &str = "The number of query conditions ({count}) exceeds the number of key attributes defined in the schema \
      ({keys})";
+/// A Query with a start key, of a table without a sort key. Only the beginning of the service's current text is known.
+pub(crate) const START_WITHOUT_SORT_KEY: Text = Text {
+    classic: "The provided starting key is outside query boundaries based on provided conditions",
+    current: "The provided exclusive start key is invalid: a query of a table without a sort key has \
+              only one page",
+};
 /// A tag or a policy for a resource that is not an ARN.
 pub(crate) const NOT_AN_ARN: Text = Text {
     classic: UNKNOWN_RESOURCE,

@@ -31,13 +31,13 @@ use super::respond::Body;
 /// A statement that may be executed, with its table.
 struct Target<'a> {
     call: Call<'a>,
+    asked: &'a StatementRequest,
     statement: Authorized<&'a Statement>,
     table: Arc<Table>,
 }
 
 /// A statement of the batch. An error stays with its statement, and the others go on.
 struct Prepared<'a> {
-    asked: &'a StatementRequest,
     statement: &'a Result<Statement, ApiError>,
     target: Result<Target<'a>, ApiError>,
 }
@@ -67,15 +67,15 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let statements: Vec<_> = request.statements.iter().map(parse).collect();
     let mut prepared = Vec::with_capacity(statements.len());
     for (asked, statement) in request.statements.iter().zip(&statements) {
-        let whole = request_facts(
-            request.return_consumed_capacity,
-            asked.return_values_on_condition_check_failure,
-        );
-        let target = match statement {
-            Ok(statement) => target(gate, statement, whole).await,
-            Err(error) => Err(error.clone()),
+        let target = match (asked, statement) {
+            (Ok(asked), Ok(statement)) => {
+                let on_failure = asked.return_values_on_condition_check_failure;
+                let whole = request_facts(request.return_consumed_capacity, on_failure);
+                target(gate, asked, statement, whole).await
+            }
+            (Err(error), _) | (_, Err(error)) => Err(error.clone()),
         };
-        prepared.push(Prepared { asked, statement, target });
+        prepared.push(Prepared { statement, target });
     }
     gate.retry_if_refused()?;
     check_kinds(&statements)?;
@@ -90,7 +90,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
 }
 
 /// Parses one statement of the batch. It refuses `EXISTS`, which needs a transaction.
-fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
+fn parse(asked: &Result<StatementRequest, ApiError>) -> Result<Statement, ApiError> {
+    let asked = asked.as_ref().map_err(ApiError::clone)?;
     match parse_statement(&asked.statement, &asked.parameters)? {
         Statement::Exists(_) => Err(ApiError::validation(EXISTS_ALONE)),
         statement => Ok(statement),
@@ -100,12 +101,13 @@ fn parse(asked: &StatementRequest) -> Result<Statement, ApiError> {
 /// Authorizes `statement` as a part of the batch, and then looks up its table.
 async fn target<'a>(
     gate: &Gate<'a>,
+    asked: &'a StatementRequest,
     statement: &'a Statement,
     whole: Facts<'_>,
 ) -> Result<Target<'a>, ApiError> {
     let (call, authorized) = gate.authorize_part(statement, Some(whole))?;
     let table = table_with(&call, statement.table(), statement.index()).await?;
-    Ok(Target { call, statement: authorized, table })
+    Ok(Target { call, asked, statement: authorized, table })
 }
 
 /// Refuses a batch that both reads and writes. Statements that could not be parsed count as neither.
@@ -148,11 +150,11 @@ async fn run_one(prepared: &Prepared<'_>) -> Answer {
     let statement = target.statement.into_request();
     let executed = match statement {
         Statement::Select(read) => {
-            let consistent = prepared.asked.consistent_read;
+            let consistent = target.asked.consistent_read;
             read_one(target, read, consistent).await.map_err(Failure::from)
         }
         _ => {
-            let on_failure = prepared.asked.return_values_on_condition_check_failure;
+            let on_failure = target.asked.return_values_on_condition_check_failure;
             write_one(target, on_failure).await
         }
     };

@@ -69,8 +69,7 @@ fn authorize<'a>(gate: &Gate<'a>) -> Result<(Call<'a>, ValidatedQuery), ApiError
     }
 }
 
-/// The hash and the engine key of an `ExclusiveStartKey`. A table without a sort key has at most one item for each
-/// partition key, so nothing can come after a key.
+/// The hash and the engine key of an `ExclusiveStartKey`.
 fn start_of_query(
     table: &Table,
     index: Option<&IndexDefinition>,
@@ -80,9 +79,6 @@ fn start_of_query(
         return read_source::start_of_index(index, Reading::Query, key);
     }
     let start = table.key_schema.start_key_from_map(key)?;
-    if table.key_schema.sort_key.is_none() {
-        return Err(ApiError::validation(OUTSIDE));
-    }
     Ok((start.partition_hash(), item_key(table.storage_id(), &start)))
 }
 

@@ -94,6 +94,12 @@ fn starting_keys_have_their_own_words() {
                     the schema";
     assert_eq!(message(schema.scan_start_key_from_map(&one)), mismatch);
     assert_eq!(message(schema.start_key_from_map(&mistyped)), mismatch);
+    let unsorted = KeySchema { sort_key: None, ..schema };
+    assert!(unsorted.scan_start_key_from_map(&one).is_ok());
+    let refusal = || message(unsorted.start_key_from_map(&one));
+    assert!(refusal().starts_with("The provided exclusive start key is invalid"));
+    wording::tests::speak(wording::Wording::Classic);
+    assert!(refusal().starts_with("The provided starting key is outside query boundaries"));
 }
 
 #[test]

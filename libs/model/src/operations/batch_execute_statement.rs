@@ -11,8 +11,8 @@ use crate::operations::statements::{ConstrainedStatements, StatementRequest, Sta
 /// A parsed BatchExecuteStatement request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchExecuteStatementRequest {
-    /// The statements, 1 to 25.
-    pub statements: Vec<StatementRequest>,
+    /// The statements, 1 to 25. An invalid parameter fails only its own statement.
+    pub statements: Vec<Result<StatementRequest, ApiError>>,
     /// Whether the answer reports the capacity that the statements consumed.
     pub return_consumed_capacity: ReturnConsumedCapacity,
 }
@@ -36,7 +36,7 @@ impl BatchExecuteStatementRequest {
         let return_consumed_capacity = wire.capacity(&mut constraints);
         constraints.finish()?;
         Ok(BatchExecuteStatementRequest {
-            statements: statements.check_values()?,
+            statements: statements.check_values().collect(),
             return_consumed_capacity,
         })
     }

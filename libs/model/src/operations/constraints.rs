@@ -205,7 +205,7 @@ impl Constraints {
     /// wording do.
     ///
     /// # Errors
-    /// In the current wording, a batch without tables is reported before all broken constraints.
+    /// A batch without tables is reported before all broken constraints.
     pub(crate) fn batch_tables<T>(
         &mut self,
         tables: Option<BTreeMap<String, T>>,
@@ -217,17 +217,16 @@ impl Constraints {
         let is_given = tables.is_some();
         let tables = tables.unwrap_or_default();
         let wording = wording::chosen();
-        let is_named = is_given && operation == Operation::BatchGetItem;
-        if tables.is_empty() && wording == Wording::Current && !is_named {
+        let is_constraint =
+            is_given && operation == Operation::BatchGetItem && wording == Wording::Current;
+        if tables.is_empty() && !is_constraint {
             return Err(ApiError::validation(format!(
                 "{}{}",
-                wording::CURRENT_BATCH_OF_NOTHING,
+                wording::BATCH_OF_NOTHING,
                 operation.as_str()
             )));
         }
-        if !is_given {
-            self.add_null(path);
-        } else if tables.is_empty() {
+        if tables.is_empty() {
             let rule = "have length greater than or equal to 1";
             self.add_unshown(path, "{}", rule, "RequestItems");
         } else if tables.len() > tables_max {

@@ -40,7 +40,7 @@ impl ExecuteTransactionRequest {
         let return_consumed_capacity = wire.capacity(&mut constraints);
         constraints.finish()?;
         Ok(ExecuteTransactionRequest {
-            transact_statements: statements.check_values()?,
+            transact_statements: statements.check_values().collect::<Result<_, _>>()?,
             client_request_token: wire.client_request_token,
             return_consumed_capacity,
         })

@@ -195,11 +195,11 @@ pub(crate) fn mixed_forms(legacy: &[&str], expressions: &[&str]) -> ApiError {
 
 fn check_keys<V>(member: &str, sigil: u8, map: &BTreeMap<String, V>) -> Result<(), ApiError> {
     if map.is_empty() {
-        return Err(ApiError::validation(format!("{member} must not be empty")));
+        return Err(ApiError::request_validation(format!("{member} must not be empty")));
     }
     for key in map.keys() {
         if key.len() > limits::PLACEHOLDER_BYTES_MAX {
-            return Err(ApiError::validation(format!(
+            return Err(ApiError::request_validation(format!(
                 "{member} contains invalid key: The expression attribute map contains a key that is too \
                  long; size of key: {}",
                 key.len()
@@ -211,7 +211,7 @@ fn check_keys<V>(member: &str, sigil: u8, map: &BTreeMap<String, V>) -> Result<(
                 && rest.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
         });
         if !is_placeholder {
-            return Err(ApiError::validation(format!(
+            return Err(ApiError::request_validation(format!(
                 "{member} contains invalid key: Syntax error; key: \"{key}\""
             )));
         }

@@ -128,12 +128,9 @@ impl<const IN_TRANSACTION: bool> ConstrainedStatements<IN_TRANSACTION> {
         Self { statements: statements.collect() }
     }
 
-    /// Checks the parameters.
-    ///
-    /// # Errors
-    /// A ValidationException.
-    pub(crate) fn check_values(self) -> Result<Vec<StatementRequest>, ApiError> {
-        let statements = self.statements.into_iter().map(|(mut wire, on_failure)| {
+    /// Returns each statement, or the ValidationException for its first invalid parameter.
+    pub(crate) fn check_values(self) -> impl Iterator<Item = Result<StatementRequest, ApiError>> {
+        self.statements.into_iter().map(|(mut wire, on_failure)| {
             wire.check_values()?;
             Ok(StatementRequest {
                 statement: wire.statement.unwrap_or_default(),
@@ -141,7 +138,6 @@ impl<const IN_TRANSACTION: bool> ConstrainedStatements<IN_TRANSACTION> {
                 consistent_read: wire.consistent_read.unwrap_or_default(),
                 return_values_on_condition_check_failure: on_failure,
             })
-        });
-        statements.collect()
+        })
     }
 }

@@ -152,6 +152,12 @@ impl<'a> Source<'a> {
         read_source::start_of_scan(self.table, self.index, key)
     }
 
+    /// Whether a read that has come to `key` has reached the inclusive bound `end`, so that no item can follow.
+    fn is_at(&self, key: &Item, end: &Bound<Vec<u8>>, backward: bool) -> Result<bool, ApiError> {
+        let (lower, upper) = query_range(&self.start(key)?.1, None);
+        Ok(*end == if backward { lower } else { upper })
+    }
+
     fn page_source(&self, reading: Reading, query: &PageQuery) -> Result<PageSource<'a>, ApiError> {
         read_source::source(
             self.table,
@@ -220,6 +226,8 @@ impl Reader<'_> {
                     continue;
                 }
             }
+            let is_last = ranges.peek().is_none();
+            let end = if backward { &range.range.0 } else { &range.range.1 }.clone();
             let query = self.page_query(range.texts, backward, left)?;
             let source = self.source.page_source(Reading::Query, &query)?;
             let deadline = self.call.deadline;
@@ -229,7 +237,10 @@ impl Reader<'_> {
             size_bytes += page.scanned_size_bytes;
             left = left.map(|left| left.saturating_sub(page.scanned_count));
             self.add(&mut selected, &page, at);
-            if range.is_item && ranges.peek().is_none() {
+            if is_last
+                && let Some(key) = &page.last_key
+                && (range.is_item || self.source.is_at(key, &end, backward)?)
+            {
                 selected.next = None;
             }
             if selected.next.is_some() {

@@ -92,14 +92,11 @@ fn answers_always_have_their_maps() {
 #[test]
 fn batches_are_not_empty() {
     speak(Wording::Classic);
-    let message = "1 validation error detected: Value '{}' at 'requestItems' failed to satisfy \
-                   constraint: Member must have length greater than or equal to 1";
-    assert_eq!(get_error("{}"), message);
-    assert_eq!(write_error("{}"), message);
-    let message = "1 validation error detected: Value null at 'requestItems' failed to satisfy \
-                   constraint: Member must not be null";
-    assert_eq!(get_error("null"), message);
-    assert_eq!(write_error("null"), message);
+    let required = "The requestItems parameter is required for";
+    for nothing in ["{}", "null"] {
+        assert_eq!(get_error(nothing), format!("{required} BatchGetItem"));
+        assert_eq!(write_error(nothing), format!("{required} BatchWriteItem"));
+    }
     assert_eq!(
         get_error(r#"{"Thread":{}}"#),
         "1 validation error detected: Value null at 'requestItems.Thread.member.keys' failed to satisfy \

@@ -113,3 +113,16 @@ fn a_list_in_the_place_of_a_statement_is_refused_by_the_name_of_its_class() {
         Err(refusal("ParameterizedStatement"))
     );
 }
+
+#[test]
+fn an_invalid_parameter_fails_one_statement_of_a_batch_and_a_whole_transaction() {
+    let list = r#"[{"Statement":"S","Parameters":[{"NULL":false}]},{"Statement":"T"}]"#;
+    let batch = format!(r#"{{"Statements":{list}}}"#);
+    let statements = BatchExecuteStatementRequest::parse(batch.as_bytes()).unwrap().statements;
+    assert_eq!(statements[1].as_ref().unwrap().statement, "T");
+    let transaction = format!(r#"{{"TransactStatements":{list}}}"#);
+    assert_eq!(
+        message(statements[0].clone()),
+        message(ExecuteTransactionRequest::parse(transaction.as_bytes()))
+    );
+}
