@@ -463,6 +463,12 @@ def test_a_restore_looks_at_the_arn_then_at_the_backup_then_at_the_target(client
     assert refused(client.describe_table, TableName=free).code == "ResourceNotFoundException"
 
 
+def test_a_backup_of_another_account_may_not_be_restored(client, refused):
+    arn = "arn:aws:dynamodb:us-east-1:111122223333:table/abc/backup/01489602797149-73d8d5bc"
+    answer = refused(client.restore_table_from_backup, TargetTableName="foreign", BackupArn=arn)
+    assert answer.code == "AccessDeniedException"
+
+
 def test_an_unknown_backup_is_neither_described_nor_deleted(client, refused, backups):
     unknown = backups["rich"].rsplit("/", 1)[0] + "/01489602797149-73d8d5bc"
     for request in (client.describe_backup, client.delete_backup):

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 use stator_access::Facts;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{
-    Operation, RestoreTableFromBackupRequest, RestoreTableToPointInTimeRequest,
+    Operation, RestoreTableFromBackupRequest, RestoreTableToPointInTimeRequest, TableJob,
     backup_table_not_found,
 };
 use stator_model::table::table_name_of;
@@ -16,6 +16,11 @@ pub(super) async fn from_backup(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = RestoreTableFromBackupRequest::parse(gate.body())?;
     let action = Operation::RestoreTableFromBackup.action();
     gate.authorize(action, &request.backup_arn)?;
+    let source = TableJob::Backup.parse(&request.backup_arn);
+    if source.is_some_and(|(table, _)| table.account_id != gate.account_id()) {
+        let message = format!("The backup belongs to another account: {}", request.backup_arn);
+        return Err(ApiError::new(ErrorCode::AccessDeniedException, message));
+    }
     let call = authorize_target(gate, &request.target_table_name)?;
     call.database.backups.restore_from_backup(&request, call.deadline).await
 }
