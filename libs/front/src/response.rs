@@ -10,9 +10,8 @@ use stator_model::ApiError;
 
 use crate::Front;
 
-/// Shortest body that is compressed for a client that takes it so. Below it, the head and tail of the encoding cost more than
-/// the rest saves.
-const COMPRESSED_BYTES_MIN: usize = 1_024;
+/// Shortest body that is compressed for a client that takes it so (docs/internals/dynamodb.md, "HTTP").
+const COMPRESSED_BYTES_MIN: usize = 4_096;
 
 const SERVER_NAME: HeaderValue = HeaderValue::from_static("Server");
 
