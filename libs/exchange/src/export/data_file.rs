@@ -36,6 +36,8 @@ pub struct DataFile {
 
 /// Lines are gathered up to this length before they are compressed.
 const LINES_BYTES_MAX: usize = 64 * 1024;
+/// The fastest level of zlib-rs that builds Huffman codes. Level 1 leaves base64 as long as it is.
+const LEVEL: u32 = 2;
 
 impl<W: Write> DataFileWriter<W> {
     /// Begins a file.
@@ -43,7 +45,7 @@ impl<W: Write> DataFileWriter<W> {
         let out = Counted { out, md5: Md5::new(), size_bytes: 0 };
         DataFileWriter {
             format,
-            out: GzEncoder::new(out, Compression::fast()),
+            out: GzEncoder::new(out, Compression::new(LEVEL)),
             lines: Vec::with_capacity(2 * LINES_BYTES_MAX),
             item_count: 0,
         }
@@ -147,6 +149,16 @@ mod tests {
         let mut text = String::new();
         GzDecoder::new(&*body).read_to_string(&mut text).unwrap();
         assert_eq!(text, "{\"Item\":{\"id\":{\"S\":\"a\"}}}\n".repeat(5_000));
+    }
+
+    #[test]
+    fn random_binary_values_shrink_to_almost_their_own_size() {
+        let bytes = Vec::from_iter((0..3_000_u32).flat_map(|it| Md5::digest(it.to_le_bytes())));
+        let json = format!(r#"{{"b":{{"B":"{}"}}}}"#, BASE64.encode(bytes));
+        let mut writer = DataFileWriter::new(Vec::new(), ExportFormat::DynamoDbJson);
+        writer.write_item(&parse_item(json.as_bytes()).unwrap()).unwrap();
+        let (body, _) = writer.finish().unwrap();
+        assert!(body.len() < json.len() * 5 / 6, "{} of {}", body.len(), json.len());
     }
 
     #[test]
