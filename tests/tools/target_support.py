@@ -17,10 +17,10 @@ Json = dict[str, Any]
 class Table:
     """A new table with a stream."""
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, **settings: object) -> None:
         self.client = conformance.make_client(node)
         stream = {"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"}
-        self.name: str = conformance.create_table(self.client, StreamSpecification=stream)
+        self.name: str = conformance.create_table(self.client, StreamSpecification=stream, **settings)
         self.stator = Stator(f"--endpoint={node}")
 
     def put(self, key: str, version: int, **attributes: Json) -> None:

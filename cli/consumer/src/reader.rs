@@ -7,8 +7,10 @@
 //! - `worker`: the round of one worker: heartbeat, discovery of shards, leases, status.
 //! - `lease`: runs a [`Processor`] on one shard, and saves its checkpoints.
 //! - `cursor`: reads one shard, and notices expired records.
+//! - `budget`: bounds the memory of all shards of a worker together.
 //! - `excerpt`: reads the records of a blocked batch for a user.
 
+mod budget;
 mod control;
 mod cursor;
 mod entries;
@@ -40,6 +42,7 @@ use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use tokio_util::sync::CancellationToken;
 
+pub use self::budget::{Budget, Share};
 pub use self::control::{
     OLDEST, acknowledge, forget, replay, report_without_stream, set_paused, skip, status,
 };
@@ -116,6 +119,11 @@ pub trait Processor: Send + Sync + 'static {
     /// The reader drops the future when the worker loses the shard, pauses or stops. After an error it records the message,
     /// waits, and calls again from the last checkpoint.
     fn process(&self, shard: &mut Shard) -> impl Future<Output = Result<()>> + Send;
+
+    /// Returns the budget within which the shards read. With `None` each reads on its own, and none waits for another.
+    fn budget(&self) -> Option<Budget> {
+        None
+    }
 }
 
 impl Reader {

@@ -36,9 +36,9 @@ use self::schedule::{Job, Now, Schedule, Work};
 use self::settings::Rules;
 pub use self::settings::{Settings, parse_time, properties_of};
 use self::window::Window;
-use crate::reader::{DISCARDED, Processor, Record, Shard};
+use crate::reader::{Budget, DISCARDED, Processor, Record, Shard, Share};
 use crate::state::StateTable;
-use crate::target::{Batch, Failure, Source, Target, Undelivered};
+use crate::target::{Batch, Failure, Source, Target, TargetConfig, Undelivered};
 
 /// The keys of a trigger's [`crate::reader::Status::counts`].
 pub const DELIVERED: &str = "delivered";
@@ -58,6 +58,8 @@ pub struct Trigger {
     on_failure: Option<Target>,
     /// One probed delivery at a time, so that a record that crashes the handler costs other batches no attempt.
     probing: Semaphore,
+    /// Only for files, whose batches are large. With other targets, a failing record must not hold up other shards.
+    budget: Option<Budget>,
     clock: SharedClock,
 }
 
@@ -96,7 +98,8 @@ impl Trigger {
         let is_function = settings.target.is_function();
         let (rules, filter) = (settings.rules, Arc::clone(&settings.filter));
         let probing = Semaphore::new(1);
-        Ok(Self { rules, filter, events, target, is_function, on_failure, probing, clock })
+        let budget = matches!(settings.target, TargetConfig::Files(_)).then(Budget::default);
+        Ok(Self { rules, filter, events, target, is_function, on_failure, probing, budget, clock })
     }
 
     /// Returns once the worker can stop without harm to a target. See [`Target::finish_calls`].
@@ -242,6 +245,7 @@ impl Processor for Trigger {
         let from = ReadFrom { shard_id: &id, epoch: shard.epoch() };
         let now = || Now { elapsed: began.elapsed(), time: self.time() };
         let mut schedule = Schedule::new(self.rules, shard.saved_state())?;
+        let mut share = self.budget.as_ref().map(Budget::share);
         let mut calls = FuturesUnordered::new();
         let (mut reported, mut skips) = (None, progress.skips());
         if shard.is_inherited() {
@@ -264,6 +268,10 @@ impl Processor for Trigger {
             }
             if schedule.is_done() {
                 return Ok(());
+            }
+            if let Some(share) = &mut share {
+                share.hold(schedule.held_bytes());
+                schedule.set_hurried(share.must_deliver());
             }
             let (jobs, wake) = schedule.poll(now());
             for job in jobs {
@@ -289,8 +297,20 @@ impl Processor for Trigger {
                     }
                 }
                 () = sleep_or_wait(began, wake) => {}
+                () = changed_or_wait(share.as_mut()) => {}
             }
         }
+    }
+
+    fn budget(&self) -> Option<Budget> {
+        self.budget.clone()
+    }
+}
+
+async fn changed_or_wait(share: Option<&mut Share>) {
+    match share {
+        Some(share) => share.changed().await,
+        None => pending().await,
     }
 }
 

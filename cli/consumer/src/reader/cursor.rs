@@ -16,7 +16,7 @@ use super::plan::{EMPTY_PAGES_MAX, EMPTY_PAGES_MIN, empty_pages_at_tip, is_past_
 use super::progress::Activity;
 use super::shards::began_at;
 use super::streams::{IteratorType, Page, Stream};
-use super::{OnExpiry, Progress, Record, RecordsExpired, Start};
+use super::{Budget, OnExpiry, Progress, Record, RecordsExpired, Start};
 use crate::renewal::with_remedy;
 
 /// Between two calls to an endpoint that does not wait for records. Lambda polls as often, and four pages a second hold more than
@@ -24,6 +24,8 @@ use crate::renewal::with_remedy;
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The interval between long polls, so that pages grow under load. It also applies to empty pages before the tip.
 const FAST_POLL_EVERY: Duration = Duration::from_millis(20);
+/// Between two calls at the tip of a shard that has got no permission for a long poll.
+const IDLE_POLL_EVERY: Duration = Duration::from_secs(1);
 /// The records and bytes from which a page is large. After a large page, a long poll is repeated without a pause.
 const LARGE_PAGE: (usize, usize) = (500, 500_000);
 /// An iterator that is further behind probably has records after its empty pages.
@@ -38,6 +40,7 @@ pub(super) struct Cursor {
     origin: Origin,
     on_expiry: OnExpiry,
     progress: Progress,
+    budget: Option<Budget>,
     /// Its position is that of the last record read.
     lease: Lease,
     iterator: Option<String>,
@@ -59,6 +62,7 @@ impl Cursor {
         origin: Origin,
         on_expiry: OnExpiry,
         progress: Progress,
+        budget: Option<Budget>,
     ) -> Self {
         let lease = progress.lease();
         let created = stream.created();
@@ -72,6 +76,7 @@ impl Cursor {
             origin,
             on_expiry,
             progress,
+            budget,
             lease,
             is_trimmed: false,
             has_ended: false,
@@ -94,18 +99,24 @@ impl Cursor {
         let (mut pause, mut failing_since) = (Pause::default(), None);
         while !self.has_ended {
             sleep_until(self.next_call).await;
+            let read = match &self.budget {
+                Some(budget) => Some(budget.read().await),
+                None => None,
+            };
+            let allows_wait = read.as_ref().is_none_or(|read| read.may_wait);
             let (asked, began) = (self.stream.now(), Instant::now());
-            match self.page().await {
+            match self.page(allows_wait).await {
                 Ok(page) => {
                     (pause, failing_since) = (Pause::default(), None);
                     self.check_expiry()?;
-                    self.pace(&page, asked, began);
+                    self.pace(&page, asked, began, allows_wait);
                     let records = self.accept(page);
                     if !records.is_empty() {
                         return Ok(Some(records));
                     }
                 }
                 Err(error) => {
+                    drop(read);
                     self.recover(&error, failing_since.get_or_insert(began).elapsed());
                     pause.wait().await;
                 }
@@ -114,7 +125,7 @@ impl Cursor {
         Ok(None)
     }
 
-    async fn page(&mut self) -> Result<Page, CallError> {
+    async fn page(&mut self, allows_wait: bool) -> Result<Page, CallError> {
         let Lease { shard_id, position, skipped, starting_sequence_number, .. } = &self.lease;
         let iterator = match &self.iterator {
             Some(iterator) => iterator,
@@ -131,7 +142,7 @@ impl Cursor {
                 self.iterator.insert(self.stream.iterator(shard_id, start).await?)
             }
         };
-        self.stream.records(iterator, self.may_wait && !self.is_trimmed).await
+        self.stream.records(iterator, allows_wait && self.may_wait && !self.is_trimmed).await
     }
 
     fn recover(&mut self, error: &CallError, failing_for: Duration) {
@@ -175,7 +186,7 @@ impl Cursor {
     }
 
     /// Decides whether `page` shows the tip of the shard, and when the next call follows.
-    fn pace(&mut self, page: &Page, asked: Timestamp, began: Instant) {
+    fn pace(&mut self, page: &Page, asked: Timestamp, began: Instant, allows_wait: bool) {
         self.may_wait = true;
         if let Some(last) = page.records.last() {
             let bytes: usize = page.records.iter().map(|record| record.json.get().len()).sum();
@@ -202,6 +213,9 @@ impl Cursor {
             (self.empty_pages, self.passed) = (EMPTY_PAGES_MIN, asked);
             self.progress.reached_tip(asked);
             self.anchor(page);
+            if page.has_waited && !allows_wait {
+                self.next_call = began + IDLE_POLL_EVERY;
+            }
         }
     }
 

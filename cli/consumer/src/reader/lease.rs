@@ -64,8 +64,14 @@ impl<P: Processor> Held<P> {
         let Self { stream, origin, on_expiry, progress, .. } = self;
         let mut pause = Pause::default();
         loop {
-            let cursor =
-                Cursor::new(Arc::clone(stream), origin.clone(), *on_expiry, progress.clone());
+            let budget = self.processor.budget();
+            let cursor = Cursor::new(
+                Arc::clone(stream),
+                origin.clone(),
+                *on_expiry,
+                progress.clone(),
+                budget,
+            );
             let mut shard = Shard {
                 id: progress.lease().shard_id,
                 is_inherited: self.is_inherited,

@@ -26,6 +26,8 @@ const UNPROBED_ONE_IN: u64 = 4;
 pub(super) struct Lane {
     waiting: VecDeque<Waiting>,
     pub(super) waiting_bytes: usize,
+    /// The size of the latest batch when it was formed.
+    batch_bytes: usize,
     /// What is left of the current batch. It comes before `waiting`.
     pub(super) parts: VecDeque<Part>,
     pub(super) is_busy: bool,
@@ -82,6 +84,12 @@ impl Lane {
         self.waiting.push_back(waiting);
     }
 
+    /// The size of the records that wait, and of the current batch until all of it is done.
+    pub(super) fn held_bytes(&self) -> usize {
+        let has_batch = self.is_busy || !self.parts.is_empty();
+        self.waiting_bytes + if has_batch { self.batch_bytes } else { 0 }
+    }
+
     pub(super) fn next_record(&self) -> Option<&Record> {
         let retried = self.parts.front().and_then(|part| part.records.first());
         retried.or_else(|| self.waiting.front().map(|waiting| &waiting.record))
@@ -112,6 +120,7 @@ impl Lane {
             part.positions.push(next.position);
         }
         self.waiting_bytes -= bytes;
+        self.batch_bytes = bytes;
         self.parts.push_back(part);
     }
 

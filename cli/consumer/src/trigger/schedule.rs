@@ -43,6 +43,8 @@ pub(super) struct Schedule {
     /// When a record was last read or delivered.
     last_activity: Duration,
     has_ended: bool,
+    /// The worker needs the memory, so batches do not wait for the end of their batching window.
+    is_hurried: bool,
     /// A window has closed or a lane is free again, which needs a checkpoint even if the position stays.
     has_news: bool,
 }
@@ -98,6 +100,7 @@ impl Schedule {
             read_until: Timestamp::MIN,
             last_activity: Duration::ZERO,
             has_ended: false,
+            is_hurried: false,
             has_news: false,
         })
     }
@@ -109,6 +112,15 @@ impl Schedule {
         !self.has_ended
             && self.ledger.spans() < 4 * lanes * batch_size
             && bytes < lanes * self.rules.batch_bytes_max()
+    }
+
+    /// The size of the records that were pushed and are not done.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.lanes.iter().map(Lane::held_bytes).sum()
+    }
+
+    pub(super) fn set_hurried(&mut self, is_hurried: bool) {
+        self.is_hurried = is_hurried;
     }
 
     /// `size_bytes` is what the record adds to an event.
@@ -154,7 +166,8 @@ impl Schedule {
     }
 
     fn step(&mut self, index: usize, now: Now) -> Step {
-        let (expects_more, is_window_over) = (self.wants_records(), self.is_window_over(now));
+        let expects_more = self.wants_records() && !self.is_hurried;
+        let is_window_over = self.is_window_over(now);
         let Self { rules, lanes, window, skips, .. } = self;
         let Some(lane) = lanes.get_mut(index).filter(|lane| !lane.is_busy) else {
             return Step::Idle;

@@ -511,3 +511,17 @@ proptest! {
         prop_assert_eq!(run.closed, window_seconds.map_or(0, |_| count(DELIVERED)));
     }
 }
+
+#[test]
+fn a_hurried_batch_leaves_at_once_and_counts_as_held_until_it_is_done() {
+    let mut rig = Rig::new(Rules { batch_window: Duration::from_secs(60), ..RULES }, 2);
+    assert!(rig.schedule.poll(rig.now()).0.is_empty());
+    rig.schedule.set_hurried(true);
+    let job = rig.job();
+    rig.push(3, 0);
+    assert_eq!((rig.elapsed, rig.schedule.held_bytes()), (Duration::ZERO, 300));
+    rig.finish(job, away());
+    assert_eq!(rig.schedule.held_bytes(), 300);
+    rig.expect("[1, 2]", DONE);
+    assert_eq!(rig.schedule.held_bytes(), 100);
+}
