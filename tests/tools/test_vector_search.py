@@ -1,5 +1,6 @@
 """Vector indexes in a cluster, in other Regions, under policies, and from the tools."""
 
+import functools
 import json
 import math
 import os
@@ -12,9 +13,9 @@ from typing import Any
 import pytest
 from access_support import DENIED, Caller, allow, code
 from botocore.client import BaseClient
-from cli_support import Stator, dev_node, environment
+from cli_support import Stator, dev_node, environment, eventually
 from conftest import ROOT, conformance
-from console_support import HOSTILE, labelled, press, visit
+from console_support import HOSTILE, dialog, labelled, press, screenshot, visit
 from playwright.sync_api import Page, expect
 from regions import paired, until
 from regions_support import PORTS
@@ -191,6 +192,57 @@ def test_the_command_line_and_the_console_search(node: str, page: Page, tmp_path
     expect(page.locator("tbody tr")).to_contain_text([HOSTILE, "2.0000"])
     press(page.locator("tbody tr").last, "Similar")
     expect(page.locator("tbody tr")).to_contain_text(["new", HOSTILE])
+
+
+def test_the_console_leads_from_an_item_to_similar_ones_and_back(node: str, page: Page) -> None:
+    stator = Stator("--endpoint", node)
+    stator("create-table", "wide", "id", "--vector-index=similar=v,2,euclidean,hash=team,filter=year:N")
+    texts = [f"text{number}={'long ' * 20}" for number in range(12)]
+    for key, vector in (("near", [1, 0]), ("far", [1, 2])):
+        stator("put", "wide", f"id={key}", "team=a", "year:=2026", f"v:={vector}", *texts)
+    until(lambda: len(stator.lines("search", "wide", "[1, 0]", "--filter=team = 'a'")) == 2)
+
+    visit(page, node, "tables/wide/indexes")
+    expect(page.locator("tbody tr")).to_contain_text(["Vector"])
+    visit(page, node, "tables/wide/items?pk=far")
+    dialog(page).get_by_role("link", name="Find similar").click()
+    expect(page.locator("tbody tr")).to_contain_text(["far", "2.0000"])
+    expect(page.get_by_text("A lower score is nearer.")).to_be_visible()
+    screenshot(page, "vectors")
+    similar = page.get_by_role("button", name="Similar", exact=True).first
+    fields = (labelled(page, "Comparison of year"), labelled(page, "year"))
+    button, operator, value = (it.evaluate("it => it.getBoundingClientRect().right") for it in (similar, *fields))
+    assert button < page.evaluate("innerWidth") and operator < value
+    page.get_by_role("link", name="near", exact=True).click()
+    expect(dialog(page)).to_contain_text("Edit item")
+
+
+@pytest.mark.long
+def test_the_recall_holds_for_dense_points(node: str, tmp_path: Path) -> None:
+    stator, chance = Stator("--endpoint", node), random.Random(1)
+    cities = [(52.5, 13.4), (40.7, -74.0)]
+    points = {str(key): [round(chance.gauss(it, 0.08), 5) for it in cities[key % 2]] for key in range(60_000)}
+    (tmp_path / "points.jsonl").write_text(
+        "\n".join(json.dumps({"pk": k, "all": "a", "v": v}) for k, v in points.items())
+    )
+    stator("create-table", "points", "pk", "--vector-index=similar=v,2,euclidean,hash=all")
+    stator("import", "points", tmp_path / "points.jsonl")
+    db = conformance.make_client(node)
+    until(lambda: db.describe_table(TableName="points")["Table"]["VectorIndexes"][0]["ItemCount"] == len(points))
+
+    def search(query: list[float]) -> list[Json]:
+        """Returns nothing if a busy machine has not finished the search in time."""
+        done = stator(
+            "search", "points", json.dumps(query), "--filter=all = 'a'", "--attributes=pk", "-ojson", code=None
+        )
+        return [json.loads(line) for line in done.out.splitlines()]
+
+    hits = 0
+    for query in chance.sample(list(points.values()), 10):
+        found = eventually(functools.partial(search, query), 300)
+        true = sorted((math.dist(query, point), key) for key, point in points.items())[:10]
+        hits += len({it["Item"]["pk"] for it in found} & {key for _, key in true})
+    assert hits >= 95
 
 
 @pytest.mark.long

@@ -86,6 +86,12 @@ export function tableFromDescription(description, { timeToLive, recovery, tags =
       ...indexes("global", description.GlobalSecondaryIndexes),
       ...indexes("local", description.LocalSecondaryIndexes),
     ],
+    ...(description.VectorIndexes && {
+      vectorIndexes: description.VectorIndexes.map(({ IndexName, VectorAttribute }) => ({
+        name: IndexName,
+        attribute: VectorAttribute.AttributeName,
+      })),
+    }),
     streamView: description.StreamSpecification?.StreamEnabled ? description.StreamSpecification.StreamViewType : "",
     ttlAttribute: timeToLive?.TimeToLiveStatus?.startsWith("ENABL") ? timeToLive.AttributeName : "",
     recoveryDays: recovery?.PointInTimeRecoveryStatus === "ENABLED" ? (recovery.RecoveryPeriodInDays ?? 35) : null,

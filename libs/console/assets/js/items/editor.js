@@ -144,6 +144,15 @@ function openEditor({ client, table, stored, draft, onChange }) {
   const key = stored && keyParameters(stored, keys);
   const copyLink =
     key && copyButton(() => new URL(tableLink(table.name, "items", key), location.href).href, "Copy link");
+  const similar = (table.vectorIndexes ?? [])
+    .filter((index) => stored && attribute(stored, index.attribute))
+    .map(({ name }, _, all) =>
+      h(
+        "a.button",
+        { href: tableLink(table.name, "vectors", { index: name, ...key }) },
+        all.length > 1 ? `Find similar in ${name}` : "Find similar",
+      ),
+    );
 
   show(draft);
   const dialog = openDialog({
@@ -151,6 +160,7 @@ function openEditor({ client, table, stored, draft, onChange }) {
     kind: "side",
     body: [
       h("div.row", modes, sizeNote, copyLink, copyButton(copied), button("Code", attempt(code), "quiet")),
+      similar.length > 0 && h("div.row", similar),
       pane,
       moveNote,
     ],

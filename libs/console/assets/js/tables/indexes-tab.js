@@ -1,6 +1,7 @@
 import { count, size } from "../core/format.js";
 import { emptyForm } from "../core/read-call.js";
 import { tableLink } from "../core/routes.js";
+import { emptyTerms } from "../core/search-call.js";
 import { emptyIndex } from "../core/table.js";
 import { button } from "../ui/controls.js";
 import { h } from "../ui/dom.js";
@@ -26,7 +27,8 @@ const HEADINGS = [
 export function indexesTab(page) {
   const { table, description, setActions } = page;
   setActions(button("Create index", () => createIndex(page), "primary"));
-  if (table.indexes.length === 0) {
+  const { VectorIndexes = [] } = description;
+  if (table.indexes.length + VectorIndexes.length === 0) {
     return h(
       "div.card",
       emptyState(
@@ -51,7 +53,7 @@ export function indexesTab(page) {
       Backfilling ? badge("Backfilling", "warn") : statusBadge(IndexStatus),
       keyLabel(index.partitionKey),
       keyLabel(index.sortKey),
-      { ALL: "All", KEYS_ONLY: "Keys" }[index.projection] ?? h("span.wrapped", `Keys, ${index.included.join(", ")}`),
+      projectionText(index.projection, index.included),
       isGlobal ? capacityText(table, index.capacity) : muted("Of the table"),
       count(ItemCount),
       size(IndexSizeBytes),
@@ -59,8 +61,27 @@ export function indexesTab(page) {
         button("Delete", () => deleteIndex(page, index.name), "quiet danger", { "aria-label": `Delete ${index.name}` }),
     ];
   };
-  return h("div.card", dataTable(HEADINGS, table.indexes.map(row)));
+  const rows = [...table.indexes.map(row), ...VectorIndexes.map((index) => vectorRow(description, index))];
+  return h("div.card", dataTable(HEADINGS, rows));
 }
+
+function vectorRow(description, index) {
+  return [
+    h("a", { href: tableLink(description.TableName, "vectors") }, index.IndexName),
+    "Vector",
+    index.Backfilling ? badge("Backfilling", "warn") : statusBadge(index.IndexStatus),
+    keyLabel(emptyTerms(description, index).find(({ isHash }) => isHash)),
+    keyLabel(null),
+    projectionText(index.Projection.ProjectionType, index.Projection.NonKeyAttributes),
+    muted("Of the table"),
+    count(index.ItemCount),
+    size(index.IndexSizeBytes),
+    null,
+  ];
+}
+
+const projectionText = (type, included = []) =>
+  ({ ALL: "All", KEYS_ONLY: "Keys" })[type] ?? h("span.wrapped", `Keys, ${included.join(", ")}`);
 
 function createIndex(page) {
   const edit = (draft) => {
