@@ -161,6 +161,27 @@ def test_values_keep_their_types_and_digits(gateway: Gateway) -> None:
     ann(404, f"GET {path}")
 
 
+def test_an_access_token_needs_its_entry_and_a_role_that_trusts_it(gateway: Gateway) -> None:
+    iam, path = gateway.root.client("iam"), "/todos/kim/1"
+    cognito = gateway.user("kim", aud=None, client_id="app", scope="todos/write")
+    keycloak = gateway.user("kim", aud="account", azp="app", scope="email todos/write")
+    assert "issued-to:app" in cognito(401, f"PUT {path}", {})["detail"]
+    provider = "arn:aws:iam::000000000000:oidc-provider/login.example"
+    iam.add_client_id_to_open_id_connect_provider(OpenIDConnectProviderArn=provider, ClientID="issued-to:app")
+    keycloak(403, f"PUT {path}", {})
+    trust = json.loads((EXAMPLE / "trust.json").read_text())
+    condition = {
+        "StringEquals": {"login.example:aud": "issued-to:app"},
+        "ForAnyValue:StringEquals": {"login.example:scope": "todos/write"},
+    }
+    trust["Statement"].append(trust["Statement"][0] | {"Condition": condition})
+    iam.update_assume_role_policy(RoleName="todo-user", PolicyDocument=json.dumps(trust))
+    cognito(200, f"PUT {path}", {})
+    gateway.user("kim", aud="account", azp="app", scope="todos/write")(200, f"PUT {path}", {})
+    gateway.user("kim", aud="account", azp="app", scope="todos/read")(403, f"PUT {path}", {})
+    gateway.user("kim", aud="account", azp="other", scope="todos/write")(401, f"PUT {path}", {})
+
+
 def test_a_write_keeps_the_types_that_json_cannot_show(gateway: Gateway) -> None:
     fay, path, key = gateway.user("fay"), "/todos/fay/1", strings(owner="fay", id="1")
     inner = {"roles": {"SS": ["a", "b"]}, "list": {"L": [{"NS": ["1"]}, {"B": "AP8="}, {"S": "AP8="}]}}
