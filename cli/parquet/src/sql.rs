@@ -177,6 +177,9 @@ impl Engine {
 }
 
 /// Returns the view with the last version of each item, in the newest copy that is complete.
+///
+/// DuckDB lists the folder for each mention of the history, in their order. The choice of the copy comes first, so that the
+/// second listing has all its parts even if it has just become complete.
 fn newest_state(name: &str, columns: &str, history: &str) -> String {
     let complete = Event::COMPLETE;
     format!(
@@ -184,8 +187,8 @@ fn newest_state(name: &str, columns: &str, history: &str) -> String {
 SELECT {columns}
 FROM (
   SELECT *, row_number() OVER (PARTITION BY "_key" ORDER BY "_sequence" DESC) AS "_rank"
-  FROM {history}
-  WHERE "_copy" = (SELECT max("_copy") FROM {history} WHERE "_event" = '{complete}')
+  FROM (SELECT max("_copy") AS "_copy" FROM {history} WHERE "_event" = '{complete}') AS newest
+  JOIN {history} USING ("_copy")
 ) AS versions
 WHERE "_rank" = 1 AND "_event" NOT IN ('REMOVE', '{complete}')"#
     )
