@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import gzip
+import itertools
 import json
 import os
 import random
@@ -75,6 +76,20 @@ def test_an_export_has_typed_columns_and_imports_as_it_was(node: str, tmp_path: 
         copy = Table(node)
         copy.stator("import", copy.name, source)
         assert items_of(copy) == items_of(table)
+
+
+def test_an_export_names_the_columns_that_a_query_could_mistake(node: str, tmp_path: Path) -> None:
+    table, file = Table(node), tmp_path / "a.parquet"
+    dates = {"order-date": {"S": "dash"}, "order_date": {"S": "underscore"}}
+    for key in "ab":
+        table.put(key, 1, ratio={"N": "0.30000000000000004"}, **dates)
+    table.put("wide", 1, **{f"flag{number}": {"BOOL": True} for number in range(250)})
+    said = table.stator("export", table.name, "-o", file).err
+    assert select(file.with_suffix(".duckdb.sql"), table, "max(order_date)") == [("underscore",)]
+    assert "is called order_date_2" in said
+    assert "sums are approximate" in said
+    assert "at most 250 columns" in said
+    assert "'surplus_char_handling' = 'FAIL'" in file.with_suffix(".redshift.sql").read_text()
 
 
 def test_a_file_that_duckdb_has_rewritten_loses_no_edit_in_silence(node: str, tmp_path: Path) -> None:
@@ -214,6 +229,64 @@ def test_a_copy_reports_what_it_misses_and_a_replay_chooses_its_types_anew(node:
     assert "cannot have a column" in refused.err
 
 
+def test_the_scan_of_a_copy_gives_a_number_key_its_type(node: str, tmp_path: Path) -> None:
+    table, key = Table(node), 10**35 + 1
+    stream = {"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
+    table.name = conformance.create_table(table.client, "N", StreamSpecification=stream)
+    table.client.put_item(TableName=table.name, Item={"pk": {"N": str(key)}})
+    with table.trigger(tmp_path / "run", {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}):
+        await_copies(tmp_path / table.name, 1)
+    assert select(tmp_path / table.name / "duckdb.sql", table, "pk") == [(key,)]
+
+
+def test_a_dataset_file_that_another_worker_replaces_is_not_called_damaged(node: str, tmp_path: Path) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+    file, new = tmp_path / table.name / "dataset.json", tmp_path / "new.json"
+    with table.trigger(tmp_path / "run", target, BatchSize=1) as worker, ThreadPoolExecutor() as pool:
+        worker.wait_for_delivery(21)
+        text, delivered = file.read_text(), pool.submit(worker.wait_for_delivery, 61)
+        for version in range(40):
+            pool.submit(table.put, f"new {version}", version)
+        for padding in itertools.takewhile(lambda _: not delivered.done(), itertools.cycle(["", " " * 9])):
+            new.write_text(padding + text)
+            new.replace(file)
+        delivered.result()
+    assert "damaged" not in (tmp_path / "run/log").read_text()
+
+
+@pytest.mark.long
+def test_a_query_sees_a_whole_copy_while_the_next_becomes_complete(node: str, tmp_path: Path) -> None:
+    table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET"}}
+    folder = tmp_path / table.name
+    with table.trigger(tmp_path / "run", target, StartingPosition="LATEST") as worker:
+        await_copies(folder, 1)
+        now = datetime.datetime.now(datetime.timezone.utc)
+        table.stator("trigger", "replay", worker.name, "--from", now.isoformat())
+        await_copies(folder, 2)
+    old, _ = sorted(folder.glob("data/*-items-*"))
+    newest = [max(folder.glob(f"data/*-{kind}*")) for kind in ("items", "complete")]
+    # More files give the engine more to do between its listings of the folder.
+    for number in range(100):
+        os.link(old, old.with_stem(f"{old.stem}{number}"))
+
+    def complete_after(seconds: float) -> None:
+        time.sleep(seconds)
+        for file in newest:
+            (tmp_path / file.name).rename(file)
+
+    with duckdb.connect() as sql, ThreadPoolExecutor() as pool:
+        sql.execute((folder / "duckdb.sql").read_text())
+        query, began = f"SELECT count(*) FROM {table.name.replace('-', '_')}", time.monotonic()
+        sql.execute(query)
+        duration = time.monotonic() - began
+        for step in range(30):
+            for file in newest:
+                file.rename(tmp_path / file.name)
+            completed = pool.submit(complete_after, duration * step / 30)
+            assert sql.execute(query).fetchall() == [(21,)]
+            completed.result()
+
+
 @pytest.mark.long
 def test_a_copy_that_retires_its_files_stays_exact(node: str, tmp_path: Path) -> None:
     table, target = orders(node), {"Files": {"Url": tmp_path.as_uri(), "Format": "PARQUET", "RetireAfterSeconds": 1}}
@@ -298,15 +371,59 @@ def test_a_table_that_returns_with_another_key_gets_a_new_copy(node: str, tmp_pa
     assert json.loads((folder / "dataset.json").read_text())["owner"]["tableId"] == described["TableId"]
 
 
-def test_an_export_finds_a_missing_bucket_before_it_reads(node: str, tmp_path: Path) -> None:
-    table, (port,) = orders(node), conformance.free_ports(1)
-    key = secret(tmp_path / "key", {"AWS_ACCESS_KEY_ID": "lake", "AWS_SECRET_ACCESS_KEY": "secret-of-the-lake"})
-    (tmp_path / "objects/lake").mkdir(parents=True)
-    server = [os.environ["STATOR_S3_SERVER"], str(tmp_path / "objects"), f"--port={port}"]
+@contextlib.contextmanager
+def lake(folder: Path) -> Iterator[tuple[str, str]]:
+    """Serves `folder/objects/lake` as the bucket `lake`. Gives the endpoint, and the folder with its key."""
+    (port,) = conformance.free_ports(1)
+    key = secret(folder / "key", {"AWS_ACCESS_KEY_ID": "lake", "AWS_SECRET_ACCESS_KEY": "secret-of-the-lake"})
+    (folder / "objects/lake").mkdir(parents=True)
+    server = [os.environ["STATOR_S3_SERVER"], str(folder / "objects"), f"--port={port}"]
     server += ["--access-key-id=lake", "--secret-access-key=secret-of-the-lake"]
-    export = ["export", table.name, "--format=parquet", f"--store-credentials={key}"]
-    export += [f"--store-endpoint=http://127.0.0.1:{port}", "--out"]
-    with started(server, tmp_path / "s3.log", port=port):
+    with started(server, folder / "s3.log", port=port):
+        yield f"http://127.0.0.1:{port}", key
+
+
+@pytest.mark.long
+def test_a_bucket_loses_only_the_files_of_earlier_copies(node: str, tmp_path: Path) -> None:
+    table = orders(node)
+    folder = tmp_path / "objects/lake/copies" / table.name
+    with lake(tmp_path) as (endpoint, key):
+        files = {"Url": "s3://lake/copies", "Endpoint": endpoint, "CredentialsDir": key, "Format": "PARQUET"}
+        with table.trigger(tmp_path / "run", {"Files": files | {"RetireAfterSeconds": 5}}) as worker:
+            worker.wait_for_delivery(21)
+            await_copies(folder, 1)
+            worker.process.send_signal(signal.SIGSTOP)
+            table.stator(
+                "trigger", "replay", worker.name, "--from", datetime.datetime.now(datetime.timezone.utc).isoformat()
+            )
+            (complete,) = folder.glob("data/*-complete.parquet")
+            old = complete.name.partition("-")[0]
+            foreign = [folder / "data" / name for name in ("notes.txt", f"{old}-mine.parquet", f"kept/{complete.name}")]
+            foreign[-1].parent.mkdir()
+            # More than one page of a listing.
+            for file in [*foreign, *(folder / f"data/{old}-changes-{number}.parquet" for number in range(1100))]:
+                file.write_bytes(complete.read_bytes())
+            worker.process.send_signal(signal.SIGCONT)
+
+            def is_retired() -> bool:
+                table.put("order 1", 1, last={"S": str(time.time())})
+                time.sleep(0.5)
+                return list(folder.glob(f"data/{old}-*")) == foreign[1:2]
+
+            eventually(is_retired)
+            assert all(file.exists() for file in foreign)
+            assert "cannot be deleted" not in (tmp_path / "run/log").read_text()
+    # DuckDB would download an extension to read S3.
+    script = folder / "duckdb.sql"
+    script.write_text(script.read_text().replace("s3://", f"{tmp_path}/objects/"))
+    await_equal(folder, table, "last")
+
+
+def test_an_export_finds_a_missing_bucket_before_it_reads(node: str, tmp_path: Path) -> None:
+    table = orders(node)
+    with lake(tmp_path) as (endpoint, key):
+        export = ["export", table.name, "--format=parquet", f"--store-credentials={key}"]
+        export += [f"--store-endpoint={endpoint}", "--out"]
         (said,) = table.stator(*export, "s3://typo/orders", code=1).err.splitlines()
         assert "NoSuchBucket" in said
         table.stator(*export, "s3://lake/orders")
@@ -344,13 +461,47 @@ def test_a_copy_resumes_after_a_kill_while_shards_close(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("kind", [{"Format": "PARQUET"}, {}], ids=["parquet", "json"])
+def test_the_memory_of_a_worker_does_not_grow_with_its_shards(tmp_path: Path, kind: Json) -> None:
+    with dev_node(tmp_path / "node") as node:
+        table = Table(node, WarmThroughput={"WriteUnitsPerSecond": 40_000})
+        streams = conformance.client_of(node, conformance.REGION, "dynamodbstreams")
+        arn = table.client.describe_table(TableName=table.name)["Table"]["LatestStreamArn"]
+
+        def open_shards() -> int:
+            shards = streams.describe_stream(StreamArn=arn)["StreamDescription"]["Shards"]
+            return sum("EndingSequenceNumber" not in it["SequenceNumberRange"] for it in shards)
+
+        eventually(lambda: open_shards() >= 40, 300)
+        # Most shards get less than a full batch, and the scan finds no large item.
+        for number in range(300):
+            table.put(str(number), 0, text={"S": "x" * 250_000})
+            table.delete(str(number))
+        target = {"Files": {"Url": tmp_path.as_uri(), **kind}}
+        with table.trigger(tmp_path / "run", target, MaximumBatchingWindowInSeconds=20) as worker:
+            samples = []
+
+            def is_done() -> bool:
+                samples.append(anonymous_megabytes(worker.process.pid))
+                return worker.count("delivered") >= 600
+
+            eventually(is_done, 300)
+        print(max(samples), "MB")
+        assert max(samples) < 110, "the records have 150 MB"
+
+
+def anonymous_megabytes(pid: int) -> int:
+    fields = Path(f"/proc/{pid}/status").read_text().partition("RssAnon:")[2].split()
+    return int(fields[0]) // 1024 if fields else 0
+
+
+@pytest.mark.long
 def test_the_memory_of_an_export_and_an_import_does_not_grow_with_the_table(tmp_path: Path) -> None:
     def peak_megabytes(*arguments: str) -> int:
         peak = 0
         with subprocess.Popen([*table.stator.command, *arguments], env=table.stator.environment) as process:
             while process.poll() is None:
-                fields = Path(f"/proc/{process.pid}/status").read_text().partition("RssAnon:")[2].split()
-                peak = max(peak, int(fields[0]) // 1024 if fields else 0)
+                peak = max(peak, anonymous_megabytes(process.pid))
                 time.sleep(0.02)
         assert process.returncode == 0
         print(arguments[0], peak, "MB")

@@ -263,3 +263,16 @@ def test_nan_and_a_ttl_that_is_no_number_are_named_with_their_flags(node: str, t
     assert "--types ends=N" in table.stator("import", table.name, file, "--nan-as-null", "--dry-run").err
     assert "TTL" not in table.stator("import", table.name, file, "--nan-as-null", "--types=ends=N").err
     assert stored(table) == {"a": {"pk": "a", "ends": Decimal("4000000000.5")}}
+
+
+def test_a_footer_without_a_total_is_read_and_an_invalid_one_is_named(node: str, tmp_path: Path) -> None:
+    table, file = Table(node), tmp_path / "a.parquet"
+    pq.write_table(pa.table({"pk": list("abcdef")}), file)
+    # In Thrift: the total of six rows, and the beginning of the list of one row group.
+    before, total, after = file.read_bytes().partition(b"\x16\x0c\x19\x1c")
+    file.write_bytes(before + total.replace(b"\x0c", b"\0") + after)
+    assert pq.read_metadata(file).num_rows == 0
+    assert "has no" not in table.stator("import", table.name, file).err
+    assert len(items_of(table)) == 6
+    file.write_bytes(before + b"\xff" * len(total) + after)
+    assert "the footer of this Parquet file is invalid" in table.stator("import", table.name, file, code=1).err
