@@ -3,6 +3,7 @@
 import gzip
 import http.client
 import json
+import random
 import uuid
 import zlib
 from urllib.parse import quote, urlsplit
@@ -168,6 +169,7 @@ def test_browsers_may_call(send_to_node):
     assert answer.getheader("Access-Control-Max-Age") == "172800"
     assert answer.getheader("Access-Control-Allow-Headers") == "x-amz-target, authorization"
     assert answer.getheader("Access-Control-Allow-Methods") == "POST"
+    assert "x-amzn-RequestId" in answer.getheader("Access-Control-Expose-Headers", "")
     assert len(answer.getheader("x-amzn-RequestId")) == 52
     assert send_to_node(headers={"Origin": "x"})[0].getheader("Access-Control-Allow-Origin") == "*"
     assert send_to_node()[0].getheader("Access-Control-Allow-Origin") is None
@@ -219,6 +221,25 @@ def test_compressed_answers(send_to_node, client, hash_table):
     assert zlib.decompress(packed) == plain
     answer, _ = send_to_node(body, "GetItem", headers={"Accept-Encoding": "identity"})
     assert answer.getheader("Content-Encoding") is None
+
+
+def test_a_compressed_answer_undoes_most_of_base64(send_to_node, client, hash_table, pk):
+    client.put_item(TableName=hash_table, Item={"pk": pk, "x": {"B": random.Random(1).randbytes(75_000)}})
+    body = json.dumps({"TableName": hash_table, "Key": {"pk": pk}, "ConsistentRead": True}).encode()
+    assert len(send_to_node(body, "GetItem", headers={"Accept-Encoding": "gzip"})[1]) < 83_000
+
+
+def test_an_answer_below_4096_bytes_is_not_compressed(send_to_node, client, hash_table, pk):
+    client.put_item(TableName=hash_table, Item={"pk": pk, "x": {"S": "x" * 4_000}})
+    body = json.dumps({"TableName": hash_table, "Key": {"pk": pk}, "ConsistentRead": True}).encode()
+    answer, _ = send_to_node(body, "GetItem", headers={"Accept-Encoding": "gzip"})
+    assert answer.getheader("Content-Encoding") is None
+
+
+def test_a_boolean_may_be_a_word(send, client, hash_table, pk):
+    body = json.dumps({"TableName": hash_table, "Item": {"pk": pk, "x": {"BOOL": "no"}}}).encode()
+    assert send(body, "PutItem")[0].status == 200
+    assert client.get_item(TableName=hash_table, Key={"pk": pk}, ConsistentRead=True)["Item"]["x"] == {"BOOL": False}
 
 
 def test_signatures_that_are_missing(send_to_node):

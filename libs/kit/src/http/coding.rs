@@ -13,8 +13,10 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use http::{HeaderMap, HeaderValue};
 use tokio::task::yield_now;
 
-/// Bytes in one piece. They take a fifth of a millisecond to decompress, and half a millisecond to compress.
+/// Bytes in one piece. They take a fifth of a millisecond to decompress, and about a millisecond to compress.
 const PIECE_BYTES: usize = 64 * 1024;
+/// The fastest level of zlib-rs that builds Huffman codes. Level 1 leaves base64 as long as it is.
+const LEVEL: u32 = 2;
 
 /// How a body is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,15 +76,12 @@ impl Coding {
     }
 
     /// Compresses `body`.
-    ///
-    /// It uses the fastest level, which shrinks the JSON of items to a quarter. The best level saves a few percent more and takes
-    /// five times as long.
     pub async fn compress(self, body: &[u8]) -> Bytes {
         let out = Vec::with_capacity(body.len() / 3 + 64);
         // Writing to a vector does not fail.
         let compressed = match self {
             Self::Gzip => {
-                let mut encoder = GzEncoder::new(out, Compression::fast());
+                let mut encoder = GzEncoder::new(out, Compression::new(LEVEL));
                 for piece in body.chunks(PIECE_BYTES) {
                     drop(encoder.write_all(piece));
                     yield_now().await;
@@ -90,7 +89,7 @@ impl Coding {
                 encoder.finish()
             }
             Self::Deflate => {
-                let mut encoder = ZlibEncoder::new(out, Compression::fast());
+                let mut encoder = ZlibEncoder::new(out, Compression::new(LEVEL));
                 for piece in body.chunks(PIECE_BYTES) {
                     drop(encoder.write_all(piece));
                     yield_now().await;
@@ -206,6 +205,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::rng::{RandomSource as _, SeededRandom};
 
     fn run<T>(future: impl Future<Output = T>) -> T {
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
@@ -213,6 +213,17 @@ mod tests {
 
     fn coding() -> impl Strategy<Value = Coding> {
         proptest::sample::select(Coding::ALL.to_vec())
+    }
+
+    #[test]
+    fn random_text_of_64_letters_shrinks_by_more_than_a_sixth() {
+        let mut bytes = vec![0; 60_000];
+        SeededRandom::new(1).fill_bytes(&mut bytes);
+        let text = Vec::from_iter(bytes.iter().map(|byte| b'0' + byte % 64));
+        for coding in Coding::ALL {
+            let length = run(coding.compress(&text)).len();
+            assert!(length < 50_000, "{coding:?}: {length}");
+        }
     }
 
     proptest! {
