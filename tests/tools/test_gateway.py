@@ -198,6 +198,20 @@ def test_a_write_keeps_the_types_that_json_cannot_show(gateway: Gateway) -> None
     assert "L" in stored["keys"]
 
 
+def test_the_elements_of_a_list_keep_their_types_when_it_shifts(gateway: Gateway) -> None:
+    ida, path, key = gateway.user("ida"), "/todos/ida/1", strings(owner="ida", id="1")
+    twins = [{"SS": ["z"]}, {"L": [{"S": "z"}]}]
+    rows = [{"M": {"n": {"S": "one"}}}, {"M": {"n": {"S": "two"}, "blob": {"B": "eHl6"}}}]
+    item = key | {"shifted": {"L": [{"S": "first"}, *twins]}, "edited": {"L": twins}, "rows": {"L": rows}}
+    gateway.root.must("PutItem", TableName="todos", Item=item)
+    patch = {"shifted": [["z"], ["z"]], "edited": [["y", "z"], ["z"]], "rows": [{"n": "TWO", "blob": "eHl6"}]}
+    ida(200, f"PATCH {path}", patch)
+    stored = gateway.root.must("GetItem", TableName="todos", Key=key, ConsistentRead=True)["Item"]
+    assert stored["shifted"]["L"] == twins
+    assert stored["edited"]["L"] == [{"SS": ["y", "z"]}, twins[1]]
+    assert stored["rows"]["L"] == [{"M": {"n": {"S": "TWO"}, "blob": {"B": "eHl6"}}}]
+
+
 def test_patches_of_different_nested_members_do_not_conflict(gateway: Gateway) -> None:
     gus, path, votes = gateway.user("gus"), "/todos/gus/1", {f"k{at}": at for at in range(160)}
     gus(200, f"PUT {path}", {"votes": "none yet"})

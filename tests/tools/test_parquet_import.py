@@ -1,8 +1,11 @@
 """`stator import` stores what pyarrow reads in the files of pyarrow, pandas, polars and DuckDB, or names the column."""
 
 import datetime
+import gzip
 import json
+import os
 import random
+import threading
 import uuid
 from collections.abc import Callable
 from decimal import Decimal
@@ -231,12 +234,43 @@ def test_types_that_parquet_lacks_are_converted_or_named(node: str, tmp_path: Pa
     assert not items_of(table)
 
 
-def test_an_export_that_pandas_has_saved_turns_no_map_into_a_string(node: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("labels", [[2024, 2025, 2026], [9, 6, 3], [1, 2, 4]])
+def test_a_named_index_of_pandas_is_an_attribute(node: str, tmp_path: Path, labels: list[int]) -> None:
+    file = tmp_path / "a.parquet"
+    frame = pandas.DataFrame({"pk": list("abc"), "year": labels}).set_index("year")
+    if labels != [1, 2, 4]:
+        # Older versions of pandas do not find the range by themselves.
+        step = labels[1] - labels[0]
+        frame.index = pandas.RangeIndex(labels[0], labels[-1] + step, step, name="year")
+    frame.to_parquet(file, row_group_size=2)
+    items, _ = imported(node, file)
+    assert [items[key]["year"] for key in "abc"] == list(pandas.read_parquet(file).index)
+
+
+def test_a_damaged_gzip_file_writes_no_row_and_from_a_pipe_is_not_skipped(node: str, tmp_path: Path) -> None:
+    table, file = Table(node), tmp_path / "a.csv.gz"
+    text = "pk,total\n" + "".join(f"{key},{1000 + key}\n" for key in range(40))
+    file.write_bytes(gzip.compress(text.encode(), compresslevel=0).replace(b"7,1007", b"7,9007"))
+    assert "damaged" in table.stator("import", table.name, file, code=1).err
+    assert not items_of(table)
+    pipe = tmp_path / "pipe.csv.gz"
+    os.mkfifo(pipe)
+    writer = threading.Thread(target=pipe.write_bytes, args=[file.read_bytes()], daemon=True)
+    writer.start()
+    said = table.stator("import", table.name, pipe, code=1).err
+    assert "--skip-rows" not in said and ("may have wrong values" in said) == bool(items_of(table))
+
+
+@pytest.mark.parametrize("program", ["pandas", "polars"])
+def test_an_export_that_was_saved_again_turns_no_map_into_text(node: str, tmp_path: Path, program: str) -> None:
     table, old, new = Table(node), tmp_path / "old.parquet", tmp_path / "new.parquet"
     table.put("a", 1, address={"M": {"city": {"S": "Lyon"}}}, tags={"SS": ["x"]}, zip={"S": "12345"})
     before = items_of(table)
     table.stator("export", table.name, "-o", old)
-    pandas.read_parquet(old).to_parquet(new)
+    if program == "pandas":
+        pandas.read_parquet(old).to_parquet(new)
+    else:
+        polars.read_parquet(old).write_parquet(new)
     assert "--types address=JSON,tags=JSON," in table.stator("import", table.name, new, code=1).err
     assert "no file has" in table.stator("import", table.name, old, "--types=adress=JSON", code=1).err
     table.stator("import", table.name, new, "--types=address=JSON,tags=JSON")

@@ -74,15 +74,82 @@ fn keep_type(value: &mut AttributeValue, old: &AttributeValue) {
     }
 }
 
-/// An element that is unchanged may have moved. A changed one is compared with the element that had its place.
+/// Returns the positions of the elements of a list, by their JSON.
+fn places(list: &[AttributeValue]) -> BTreeMap<Vec<u8>, BTreeSet<usize>> {
+    let mut places = BTreeMap::<_, BTreeSet<_>>::new();
+    for (at, element) in list.iter().enumerate() {
+        places.entry(plain(element)).or_default().insert(at);
+    }
+    places
+}
+
+/// Returns the old position of each unchanged element, by its new one.
+///
+/// Elements with the same JSON keep their order. If their number has changed, those that are still in their place go first.
+fn unchanged(members: &[AttributeValue], olds: &[AttributeValue]) -> BTreeMap<usize, usize> {
+    let (old_places, mut moves) = (places(olds), BTreeMap::new());
+    for (json, new) in places(members) {
+        let Some(old) = old_places.get(&json) else { continue };
+        let stayed = if new.len() == old.len() { BTreeSet::new() } else { &new & old };
+        moves.extend(stayed.iter().map(|at| (*at, *at)));
+        moves.extend((&new - &stayed).into_iter().zip(old - &stayed));
+    }
+    moves
+}
+
+/// Elements may have moved. A changed one takes its types from its likeliest origin.
 fn keep_element_types(members: &mut [AttributeValue], olds: &[AttributeValue]) {
-    let by_json = BTreeMap::from_iter(olds.iter().map(|old| (plain(old), old)));
+    let (moves, mut changed) = (unchanged(members, olds), Vec::new());
+    let mut gone = BTreeMap::from_iter(olds.iter().enumerate());
     for (at, member) in members.iter_mut().enumerate() {
-        let (json, in_place) = (plain(member), olds.get(at));
-        match in_place.filter(|old| plain(old) == json).or_else(|| by_json.get(&json).copied()) {
-            Some(unchanged) => member.clone_from(unchanged),
-            None => in_place.into_iter().for_each(|old| keep_type(member, old)),
+        match moves.get(&at).and_then(|from| gone.remove(from)) {
+            Some(old) => member.clone_from(old),
+            None => changed.push((at, member)),
         }
+    }
+    let origins = Origins::of(gone.values().copied());
+    let copied = BTreeMap::from_iter(olds.iter().map(|old| (plain(old), old)));
+    // If as many have gone as have changed, the caller has edited them where they were.
+    let is_paired = gone.len() == changed.len();
+    let mut in_order = gone.values().copied().filter(|_| is_paired);
+    for (at, member) in changed {
+        let by_place = in_order.next().or_else(|| olds.get(at));
+        let copy = copied.get(&plain(member)).copied();
+        if let Some(old) = copy.or_else(|| origins.of_member(member)).or(by_place) {
+            keep_type(member, old);
+        }
+    }
+}
+
+/// The stored maps of a list, by each member that only one of them has.
+struct Origins<'a>(BTreeMap<(String, Vec<u8>), Option<Origin<'a>>>);
+
+/// A stored map with its position.
+type Origin<'a> = (usize, &'a AttributeValue);
+
+impl<'a> Origins<'a> {
+    fn of(olds: impl Iterator<Item = &'a AttributeValue>) -> Self {
+        let mut by_member = BTreeMap::new();
+        for (at, old) in olds.enumerate() {
+            let M(members) = old else { continue };
+            for (name, value) in members {
+                let entry = by_member.entry((name.clone(), plain(value)));
+                entry.and_modify(|shared| *shared = None).or_insert(Some((at, old)));
+            }
+        }
+        Self(by_member)
+    }
+
+    /// Returns the stored map with which `changed` shares the most members, if any.
+    fn of_member(&self, changed: &AttributeValue) -> Option<&'a AttributeValue> {
+        let M(members) = changed else { return None };
+        let mut votes = BTreeMap::new();
+        for (name, value) in members {
+            if let Some(Some((at, old))) = self.0.get(&(name.clone(), plain(value))) {
+                votes.entry(*at).or_insert((0, *old)).0 += 1;
+            }
+        }
+        votes.into_values().max_by_key(|(count, _)| *count).map(|(_, old)| old)
     }
 }
 

@@ -92,9 +92,10 @@ impl Rows {
         &self.plan.notices
     }
 
-    /// Returns the attributes that have a column.
+    /// Returns the attributes that the rows can have.
     pub fn attributes(&self) -> impl Iterator<Item = &str> {
-        self.plan.columns.iter().map(|column| column.attribute.as_str())
+        let index = self.plan.index.iter().map(|index| index.name.as_str());
+        self.plan.columns.iter().map(|column| column.attribute.as_str()).chain(index)
     }
 
     /// Returns the attributes whose strings depend on the [`Spelling`], each with its length in the fixed one.
@@ -148,7 +149,12 @@ impl Rows {
                 values.push((column, value));
             }
         }
-        Ok(Some(item(&self.plan, values)))
+        let mut item = item(&self.plan, values);
+        if let Some(index) = &mut self.plan.index {
+            let label = number(&index.advance().to_string())?;
+            item.iter_mut().for_each(|item| drop(item.insert(index.name.clone(), label.clone())));
+        }
+        Ok(Some(item))
     }
 }
 

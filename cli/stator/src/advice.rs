@@ -73,7 +73,7 @@ pub(crate) fn advice(error: &CallError, is_on_kubernetes: bool) -> Option<&'stat
                 "the nodes do not know this key. They need up to two minutes to see a changed Secret"
             } else {
                 "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of this endpoint, \
-                 or name a --profile"
+                 or name a --profile with such a key"
             }
         }
         ErrorCode::AccessDeniedException if says("perform: dynamodb:DescribeTable ") => {

@@ -97,7 +97,7 @@ pub fn named_source(profiles: &Profiles, profile: &str, side: Side) -> Result<So
     );
     profiles.source(profile, side)?.or_else(Source::of_container).with_context(|| {
         format!(
-            "the profile {profile:?} has no aws_access_key_id and aws_secret_access_key, and no role, SSO session or credential_process"
+            "the profile {profile:?} lacks aws_access_key_id or aws_secret_access_key, and has no role, SSO session or credential_process"
         )
     })
 }

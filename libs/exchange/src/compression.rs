@@ -86,6 +86,24 @@ pub(crate) fn unpacked<'s>(
     })
 }
 
+/// Unpacks a compressed file to its end, and discards the text. It reads only the first bytes of any other file.
+///
+/// Checksums follow the data that they cover. So a reader learns of damage only after it has returned wrong rows.
+///
+/// # Errors
+/// The source fails, or is damaged. A file that is only cut off passes, because the text before the cut is right.
+pub fn check_compressed(mut source: impl Read + Send) -> Result<(), FileError> {
+    let mut start = Vec::new();
+    source.by_ref().take(4).read_to_end(&mut start)?;
+    if !matches!(magic(&start), Magic::Known(Compression::Gzip | Compression::Zstd)) {
+        return Ok(());
+    }
+    match io::copy(&mut unpacked(Cursor::new(start).chain(source), None)?, &mut io::sink()) {
+        Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 fn buffered<R: Read>(source: R) -> BufReader<R> {
     BufReader::with_capacity(64 * 1024, source)
 }

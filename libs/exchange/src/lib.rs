@@ -17,7 +17,7 @@ mod recovery;
 mod table_keys;
 mod window;
 
-pub use compression::Compression;
+pub use compression::{Compression, check_compressed};
 pub use csv::{ColumnType, Columns, CsvOptions, CsvStyle, CsvWriter};
 pub use fault::{Fault, FileError, Remedy};
 pub use json::{parse_plain_value, write_plain_item, write_plain_value};

@@ -25,6 +25,26 @@ pub(super) struct WriterSchemas {
     pandas: Value,
 }
 
+/// The row labels of a pandas frame, as a Python range.
+pub(super) struct RangeIndex {
+    pub(super) name: String,
+    next: i128,
+    stop: i128,
+    step: i128,
+}
+
+impl RangeIndex {
+    pub(super) fn rows(&self) -> i128 {
+        ((self.stop - self.next + self.step - self.step.signum()) / self.step).max(0)
+    }
+
+    /// Returns the label of the next row.
+    pub(super) fn advance(&mut self) -> i128 {
+        self.next += self.step;
+        self.next - self.step
+    }
+}
+
 /// The writer's description of one field.
 #[derive(Clone, Copy)]
 pub(super) enum Hint<'a> {
@@ -76,6 +96,20 @@ impl WriterSchemas {
     pub(super) fn is_unnamed_index(&self, name: &str) -> bool {
         let columns = self.pandas.get("index_columns").and_then(Value::as_array);
         name.starts_with("__index_level_") && columns.is_some_and(|it| it.contains(&name.into()))
+    }
+
+    /// Returns the named index of a pandas frame whose labels are evenly spaced integers. pandas writes no column for it.
+    pub(super) fn range_index(&self) -> Option<RangeIndex> {
+        let indexes = self.pandas.get("index_columns")?.as_array()?;
+        let index = indexes.iter().find(|it| it.get("kind").is_some_and(|kind| kind == "range"))?;
+        let name = match index.get("name")? {
+            Value::Null => return None,
+            Value::String(name) => name.clone(),
+            other => other.to_string(),
+        };
+        let [next, stop, step] =
+            ["start", "stop", "step"].map(|part| index.get(part)?.as_i64().map(i128::from));
+        Some(RangeIndex { name, next: next?, stop: stop?, step: step.filter(|step| *step != 0)? })
     }
 }
 

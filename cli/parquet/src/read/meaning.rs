@@ -130,6 +130,9 @@ impl Meaning {
         };
         match (self, given) {
             (Self::Text | Self::Json, _) => Some(Self::Given(given)),
+            (Self::Stored, GivenType::Json) if storage == Storage::BYTE_ARRAY => {
+                Some(Self::Given(given))
+            }
             (Self::Time(time), GivenType::Scalar(ScalarType::N)) => {
                 Some(Self::Time(Time { is_number: true, ..time }))
             }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use parquet::basic::Compression;
+use parquet::basic::{Compression, Type as Storage};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::FileReader;
-use stator_exchange::parse_plain_value;
-use stator_model::AttributeValue;
+use stator_exchange::{ColumnType as GivenType, parse_plain_value};
+use stator_model::{AttributeValue, ScalarType};
 
-use super::hint::{WriterSchemas, entry};
+use super::hint::{RangeIndex, WriterSchemas, entry};
 use super::leaf::{Leaf, Physical};
 use super::meaning::Meaning;
 use super::shape::{Planner, Shape};
@@ -22,6 +22,7 @@ pub(super) struct Plan {
     pub(super) columns: Vec<Column>,
     /// One for each leaf.
     pub(super) meanings: Vec<Meaning>,
+    pub(super) index: Option<RangeIndex>,
     pub(super) notices: Vec<String>,
 }
 
@@ -54,16 +55,31 @@ impl Plan {
             let attribute = known(name).map_or(name, |column| &column.attribute).to_owned();
             columns.push(Column { name: name.to_owned(), attribute, shape });
         }
-        let mut plan = Self { columns, meanings: planner.meanings, notices: planner.notices };
+        let Planner { meanings, notices, .. } = planner;
+        let mut plan = Self { columns, meanings, index: None, notices };
+        plan.add_index(file, schemas.range_index());
+        if let Some(RangeIndex { name, .. }) = &plan.index {
+            let is_retyped = |(given, kind): &(String, _)| {
+                given == name && *kind != GivenType::Scalar(ScalarType::N)
+            };
+            ensure!(
+                !options.types.iter().any(is_retyped),
+                "--types cannot change the index {name:?}, which has numbers"
+            );
+        }
         let rest = plan.columns.iter().find(|column| column.name == REST);
         let (is_export, has_annotations) =
             (rest.is_some(), rest.and_then(|it| plan.meaning(it)) == Some(Meaning::Json));
         for column in &plan.columns {
             let meaning = column.shape.scalar().and_then(|leaf| plan.meanings.get_mut(leaf));
             let given = options.types.iter().rfind(|(name, _)| *name == column.attribute);
+            let is_binary = is_binary(file, column);
+            let is_own_json = known(&column.name).is_some_and(|it| it.kind == ColumnType::Json);
             match (meaning, given) {
-                (Some(meaning @ Meaning::Json), _) if column.name == REST => {
-                    *meaning = Meaning::Text
+                (Some(meaning @ (Meaning::Json | Meaning::Stored)), _)
+                    if column.name == REST && is_binary =>
+                {
+                    *meaning = Meaning::Text;
                 }
                 (meaning, Some((name, given))) => {
                     let storage =
@@ -72,16 +88,19 @@ impl Plan {
                         .and_then(|it| it.with_type(*given, storage).map(|typed| *it = typed));
                     typed.with_context(|| format!("--types cannot change the column {name:?}: it converts strings, and makes seconds (N) of times"))?;
                 }
-                (Some(meaning @ Meaning::Text), None)
-                    if known(&column.name).is_some_and(|it| it.kind == ColumnType::Json) =>
+                (Some(meaning @ (Meaning::Text | Meaning::Stored)), None)
+                    if is_own_json && is_binary =>
                 {
                     *meaning = Meaning::Json;
                 }
                 _ => {}
             }
         }
-        if is_export && own.is_none() {
-            plan.check_rewritten(file, has_annotations)?;
+        if own.is_none() {
+            plan.check_json(file, options, is_export && !has_annotations)?;
+            if is_export {
+                plan.note_renamed();
+            }
         }
         plan.measure_int96(file, options.spelling)?;
         Ok(plan)
@@ -92,34 +111,66 @@ impl Plan {
         self.meanings.get(column.shape.scalar()?).copied()
     }
 
-    /// Looks at an export that another program has saved again. Some turn columns of JSON into columns of strings.
-    fn check_rewritten(&mut self, file: &dyn FileReader, has_annotations: bool) -> Result<()> {
-        let others = || self.columns.iter().filter(|column| column.name != REST);
-        let mut doubtful = Vec::new();
-        for column in
-            others().filter(|it| !has_annotations && self.meaning(it) == Some(Meaning::Text))
-        {
-            let mut has_document = false;
-            let is_json = all_values(file, column.shape.leaves.start, |value| {
-                let Physical::Bytes(text) = value else { return false };
-                let parsed = text.as_utf8().ok().and_then(|text| parse_plain_value(text).ok());
-                has_document |= matches!(parsed, Some(AttributeValue::M(_) | AttributeValue::L(_)));
-                parsed.is_some()
-            })?;
-            doubtful.extend((is_json && has_document).then(|| format!("{}=JSON", column.name)));
+    /// Takes the index of a pandas frame as an attribute, if pandas would restore it.
+    fn add_index(&mut self, file: &dyn FileReader, index: Option<RangeIndex>) {
+        let Some(index) = index else { return };
+        let rows: i128 =
+            file.metadata().row_groups().iter().map(|it| i128::from(it.num_rows())).sum();
+        if index.rows() == rows && self.columns.iter().all(|it| it.attribute != index.name) {
+            self.index = Some(index);
+        } else {
+            self.notices.push(format!(
+                "the index {:?} of a pandas frame is left out: it has another length than the file, or a column has its name",
+                index.name
+            ));
         }
-        ensure!(
-            doubtful.is_empty(),
-            "another program has saved this export, and dropped which columns have maps and lists. Add --types {}, or S in place of JSON for strings",
-            doubtful.join(",")
-        );
+    }
+
+    /// Looks for columns of JSON that have lost their type. pandas and Spark save them as strings, and polars as binary values.
+    ///
+    /// # Errors
+    /// An export that `was_stripped` of that type has such a column. In another file, a binary one only gets a note.
+    fn check_json(
+        &mut self,
+        file: &dyn FileReader,
+        options: &ReadOptions,
+        was_stripped: bool,
+    ) -> Result<()> {
+        let mut doubtful = Vec::new();
+        for column in self.columns.iter().filter(|column| column.name != REST) {
+            let may_be_json = match self.meaning(column) {
+                Some(Meaning::Text) => was_stripped,
+                Some(Meaning::Stored) => {
+                    is_binary(file, column)
+                        && options.types.iter().all(|(name, _)| *name != column.attribute)
+                }
+                _ => false,
+            };
+            if may_be_json && has_documents(file, column)? {
+                doubtful.push(format!("{}=JSON", column.name));
+            }
+        }
+        if !doubtful.is_empty() {
+            let types = doubtful.join(",");
+            ensure!(
+                !was_stripped,
+                "another program has saved this export, and dropped which columns have maps and lists. Add --types {types}, or S or B in place of JSON to keep them as they are"
+            );
+            self.notices
+                .push(format!("binary values that look like JSON stay binary (--types {types})"));
+        }
+        Ok(())
+    }
+
+    /// Names the columns of an export that may have had other attribute names, before another program saved it.
+    fn note_renamed(&mut self) {
+        let others = || self.columns.iter().filter(|column| column.name != REST);
         let renamed =
             Vec::from_iter(others().map(|it| &*it.name).filter(|name| name.contains('_')))
                 .join(", ");
         if !renamed.is_empty() {
             self.notices.push(format!("another program has dropped the names of the attributes, so these columns keep their own: {renamed}"));
         }
-        Ok(())
     }
 
     /// INT96 names no unit. Spark and Hive write microseconds, so only a column that has nanoseconds gets nine places.
@@ -140,6 +191,27 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Whether a column is not nested, and is stored as byte arrays of any length.
+fn is_binary(file: &dyn FileReader, column: &Column) -> bool {
+    let leaves = file.metadata().file_metadata().schema_descr();
+    column
+        .shape
+        .scalar()
+        .is_some_and(|leaf| leaves.column(leaf).physical_type() == Storage::BYTE_ARRAY)
+}
+
+/// Whether all values of a column are JSON, and one is an object or an array.
+fn has_documents(file: &dyn FileReader, column: &Column) -> Result<bool> {
+    let mut has_document = false;
+    let is_json = all_values(file, column.shape.leaves.start, |value| {
+        let Physical::Bytes(text) = value else { return false };
+        let parsed = text.as_utf8().ok().and_then(|text| parse_plain_value(text).ok());
+        has_document |= matches!(parsed, Some(AttributeValue::M(_) | AttributeValue::L(_)));
+        parsed.is_some()
+    })?;
+    Ok(is_json && has_document)
 }
 
 /// Whether all values of a leaf pass a test. It stops reading at the first that does not.

@@ -96,7 +96,12 @@ impl Time {
             .and_then(|since| date(1970, 1, 1).at(0, 0, 0, 0).checked_add(since).ok())
             .context("a date is beyond the year 9999")?;
         let fraction = fraction(nanos, (spelling == Spelling::Fixed).then_some(self.digits));
-        Ok(AttributeValue::S(format!("{}{fraction}{zone}", time.strftime(format))))
+        let mut text = format!("{}{fraction}{zone}", time.strftime(format));
+        // The format counts the sign as one of the year's four digits.
+        if spelling == Spelling::Fixed && (-999..0).contains(&time.year()) {
+            text.insert(1, '0');
+        }
+        Ok(AttributeValue::S(text))
     }
 }
 

@@ -15,6 +15,8 @@ struct Rows {
     read: u64,
     /// The writers' queues bound it.
     pending: BTreeSet<u64>,
+    /// The first row of a file that has turned out to be damaged.
+    distrusted: Option<u64>,
 }
 
 pub(super) struct Position {
@@ -41,6 +43,17 @@ impl Checkpoint {
         self.rows.lock().pending.remove(&number);
     }
 
+    pub(super) fn rows_read(&self) -> u64 {
+        self.rows.lock().read
+    }
+
+    /// Makes the next run repeat all rows from `first` on. Returns whether any of them was read.
+    pub(super) fn distrust_from(&self, first: u64) -> bool {
+        let mut rows = self.rows.lock();
+        rows.distrusted = Some(first);
+        rows.read > first
+    }
+
     pub(super) fn rows_skipped(&self) -> u64 {
         self.rows.lock().read.min(self.skipped)
     }
@@ -54,7 +67,10 @@ impl Checkpoint {
         let rows = self.rows.lock();
         let first = rows.pending.first().copied();
         Position {
-            rows: first.unwrap_or(rows.read).max(self.skipped),
+            rows: first
+                .unwrap_or(rows.read)
+                .max(self.skipped)
+                .min(rows.distrusted.unwrap_or(u64::MAX)),
             has_pending_rows: first.is_some(),
         }
     }

@@ -1,13 +1,13 @@
 //! Reads the files, row by row, on a thread of its own.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use indicatif::ProgressBar;
-use stator_exchange::{Fault, FileError, ReadOptions, Remedy, read};
+use stator_exchange::{Fault, FileError, ReadOptions, Remedy, check_compressed, read};
 use stator_kit::task::blocking;
 use stator_model::json::item_to_json;
 use stator_model::{AttributeValue, Item, PrimaryKey};
@@ -38,14 +38,20 @@ impl Files {
         let Sources { files, parquet, .. } = sources;
         for source in &files {
             match source.input {
-                Input::Text(..) => self.report.unread.lock().text_files += 1,
+                Input::Text { .. } => self.report.unread.lock().text_files += 1,
                 Input::Parquet { rows, .. } => self.report.unread.lock().add_rows(rows),
             }
         }
         let mut batches: Vec<Batch> = self.queues.iter().map(|_| Batch::default()).collect();
         let mut outcomes =
             files.into_iter().map(|Source { name, input, size_bytes }| match input {
-                Input::Text(input, options) => self.read_text(&name, input, options, &mut batches),
+                Input::Text { reader, path, options } => {
+                    if let Some(path) = path {
+                        check_compressed(File::open(path)?)
+                            .map_err(|error| anyhow!("{name}: {error}"))?;
+                    }
+                    self.read_text(&name, reader, options, &mut batches)
+                }
                 Input::Parquet { path, rows, partition } => {
                     let row_bytes = size_bytes.unwrap_or(0) / rows.max(1);
                     self.read_parquet(&name, &path, &parquet, &partition, row_bytes, &mut batches)
@@ -71,7 +77,16 @@ impl Files {
         batches: &mut [Batch],
     ) -> Result<bool> {
         let input = Counted::new(input, self.bar.clone());
+        let (report, first_row) = (Arc::clone(&self.report), self.report.checkpoint.rows_read());
         let failure = |error| match error {
+            FileError::Unreadable(error)
+                if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::InvalidInput)
+                    && report.checkpoint.distrust_from(first_row) =>
+            {
+                anyhow!(
+                    "{name}: {error}. Its rows so far may have wrong values and wrong keys: import an intact copy without --if-absent, and look for surplus items"
+                )
+            }
             FileError::Unsuitable(fault) => anyhow!("{name}: {}", with_flag(&fault)),
             other => anyhow!("{name}: {other}"),
         };

@@ -40,7 +40,12 @@ pub(super) struct Source {
 }
 
 pub(super) enum Input {
-    Text(Box<dyn Read + Send>, ReadOptions),
+    Text {
+        reader: Box<dyn Read + Send>,
+        /// `None` for a pipe, which cannot be read twice.
+        path: Option<PathBuf>,
+        options: ReadOptions,
+    },
     /// It is opened again when its turn comes, because a folder may have thousands of files.
     Parquet {
         path: PathBuf,
@@ -137,7 +142,11 @@ impl Sources {
         self.files.push(Source {
             name: name.into(),
             size_bytes,
-            input: Input::Text(input, options),
+            input: Input::Text {
+                reader: input,
+                path: size_bytes.map(|_| path.to_owned()),
+                options,
+            },
         });
         Ok(())
     }

@@ -218,7 +218,7 @@ impl<'s> CsvRows<'s> {
                     continue;
                 }
                 return Err(Fault::new(format!(
-                    "column {} has the value {} and no name",
+                    "column {} has the value {} and no name: name it in the header, or remove it, as index=False does in pandas",
                     at + 1,
                     shown(&value)
                 )));
