@@ -1,0 +1,179 @@
+//! Puts the rules behind a lock, reads the clock for them, and lets requests wait.
+//!
+//! A request that starts at once takes the lock twice, and needs no allocation and no timer.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::time::{Instant, timeout};
+
+use crate::lanes::{Accepted, Lanes, Phase};
+use crate::queue::Id;
+use crate::{Limits, Outcome, Refusal, Request};
+
+/// The admission control of one service. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Admission(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<State>,
+    metrics: AdmissionMetrics,
+}
+
+#[derive(Debug)]
+struct State {
+    lanes: Lanes,
+    wakers: BTreeMap<Id, Waker>,
+}
+
+/// The metrics of an [`Admission`]. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct AdmissionMetrics {
+    waiting: Gauge,
+    refused: Counter,
+    abandoned: Counter,
+}
+
+/// The right to run a request. Dropping it without [`Ticket::end`] means that the client has gone.
+#[derive(Debug)]
+#[must_use]
+pub struct Ticket {
+    admission: Admission,
+    accepted: Accepted,
+    waited: Duration,
+    outcome: Outcome,
+}
+
+/// Counts a request as waiting.
+struct Waiting<'a>(&'a Gauge);
+
+impl AdmissionMetrics {
+    /// Returns metrics that are registered under `registry`, which carries the service's prefix.
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        metrics.register_in(registry);
+        metrics
+    }
+
+    /// Registers these metrics under `registry`.
+    pub fn register_in(&self, registry: &mut Registry) {
+        let Self { waiting, refused, abandoned } = self.clone();
+        registry.register("admission_waiting", "Requests that wait for admission", waiting);
+        registry.register("admission_refused", "Requests refused because of overload", refused);
+        let help = "Requests whose client left before the answer";
+        registry.register("admission_abandoned", help, abandoned);
+    }
+}
+
+impl Admission {
+    /// Returns an admission control without requests.
+    #[must_use]
+    pub fn new(limits: Limits, metrics: AdmissionMetrics) -> Self {
+        let state = Mutex::new(State { lanes: Lanes::new(limits), wakers: BTreeMap::new() });
+        Self(Arc::new(Shared { state, metrics }))
+    }
+
+    /// Waits until `request` may start, for at most `wait_max`.
+    ///
+    /// # Errors
+    /// The reason for which it may not start.
+    ///
+    /// # Cancel safety
+    /// Dropping the future gives up the place in the queue, and means that the client has gone.
+    pub async fn admit(&self, request: Request, wait_max: Duration) -> Result<Ticket, Refusal> {
+        let admitted = match self.arrive(request) {
+            Ok(ticket) if !ticket.accepted.is_running => Box::pin(ticket.wait(wait_max)).await,
+            decided => decided,
+        };
+        if admitted.is_err() {
+            self.0.metrics.refused.inc();
+        }
+        admitted
+    }
+
+    fn arrive(&self, request: Request) -> Result<Ticket, Refusal> {
+        let State { lanes, wakers } = &mut *self.0.state.lock();
+        let accepted = lanes.arrive(request, Instant::now(), |id| wake(wakers, id))?;
+        let (waited, outcome) = (Duration::ZERO, Outcome::Abandoned);
+        Ok(Ticket { admission: self.clone(), accepted, waited, outcome })
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        let state = self.0.state.lock();
+        state.lanes.is_empty() && state.wakers.is_empty() && self.0.metrics.waiting.get() == 0
+    }
+}
+
+fn wake(wakers: &mut BTreeMap<Id, Waker>, id: Id) {
+    if let Some(waker) = wakers.remove(&id) {
+        waker.wake();
+    }
+}
+
+impl Ticket {
+    /// Returns how long the request has waited in the queue.
+    #[must_use]
+    pub fn waited(&self) -> Duration {
+        self.waited
+    }
+
+    /// Whether the request's key has a lane of its own.
+    #[must_use]
+    pub fn has_hot_key(&self) -> bool {
+        self.accepted.has_hot_key
+    }
+
+    /// Frees the request's place, and reports how it has ended.
+    pub fn end(mut self, outcome: Outcome) {
+        self.outcome = outcome;
+    }
+
+    async fn wait(mut self, wait_max: Duration) -> Result<Self, Refusal> {
+        let (admission, id, arrived) = (self.admission.clone(), self.accepted.id, Instant::now());
+        admission.0.metrics.waiting.inc();
+        let _waiting = Waiting(&admission.0.metrics.waiting);
+        let is_started = poll_fn(|context| {
+            let mut state = admission.0.state.lock();
+            match state.lanes.phase(id) {
+                Phase::Waiting => {
+                    state.wakers.insert(id, context.waker().clone());
+                    Poll::Pending
+                }
+                phase => Poll::Ready(phase != Phase::Refused),
+            }
+        });
+        if timeout(wait_max, is_started).await == Ok(true) {
+            self.waited = arrived.elapsed();
+            return Ok(self);
+        }
+        self.outcome = Outcome::TimedOut;
+        Err(if self.has_hot_key() { Refusal::HotKey } else { Refusal::Overloaded })
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let Shared { state, metrics } = &*self.admission.0;
+        if self.outcome == Outcome::Abandoned {
+            metrics.abandoned.inc();
+        }
+        let State { lanes, wakers } = &mut *state.lock();
+        wakers.remove(&self.accepted.id);
+        lanes.end(self.accepted.id, self.outcome, Instant::now(), |id| wake(wakers, id));
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

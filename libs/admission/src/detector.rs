@@ -1,0 +1,146 @@
+//! Tells whether a lane is overloaded. Pure.
+//!
+//! A long queue alone is no overload, because clients that each wait for their answer slow down by themselves. The evidence is that
+//! requests are lost, or that there are too many for such clients. It counts only while answers take longer than they do without
+//! load. During a failover there are no such answers, and on a slow network all answers are equally slow.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::Outcome;
+
+/// A lane with more requests is crowded. So many clients may each wait for a request without any refusal.
+pub(crate) const CROWD: usize = 256;
+/// A crowded lane is overloaded if its answers take half of this.
+const CROWD_PATIENCE: Duration = Duration::from_secs(1);
+/// A client that leaves sooner has its own reasons, such as a hedged request.
+pub(crate) const PATIENCE_MIN: Duration = Duration::from_millis(200);
+/// No failover takes this long. A queue that is longer than the clients' timeout also gives no answers.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// Evidence must last this long, so that one application that stops, or the answers after a failover, prove nothing.
+const EVIDENCE_SPAN_MIN: Duration = Duration::from_millis(250);
+/// Evidence that has proved nothing for this long is forgotten.
+const EVIDENCE_SPAN_MAX: Duration = Duration::from_secs(2);
+const EVIDENCE_COUNT_MIN: u32 = 4;
+
+/// The latencies of one lane, and the evidence of its overload.
+#[derive(Clone, Debug)]
+pub(crate) struct Detector {
+    /// The latency of the last few answers, with their time in the queue.
+    recent: Option<Duration>,
+    /// The running time of the last eight answers or so.
+    usual: Option<Duration>,
+    /// The running time without load: that of requests that started alone, or the lowest `usual` since.
+    unloaded: Option<Duration>,
+    /// The time of the last answer, or the beginning of the lane.
+    answered_at: Instant,
+    evidence: Option<Evidence>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Evidence {
+    since: Instant,
+    /// The mean time for which the affected clients were willing to wait.
+    patience: Duration,
+    /// The requests that were lost, or late in a crowd.
+    affected: u32,
+    /// The other answers.
+    unaffected: u32,
+}
+
+/// A request that has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ended {
+    pub(crate) outcome: Outcome,
+    pub(crate) arrived: Instant,
+    /// `None` if it has ended in the queue.
+    pub(crate) start: Option<Start>,
+}
+
+/// The start of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Start {
+    pub(crate) at: Instant,
+    /// No other request of the lane was running.
+    pub(crate) is_alone: bool,
+}
+
+impl Ended {
+    /// Returns how long the client or the service has waited in vain, if the request was lost to a timeout.
+    pub(crate) fn lost_after(&self, now: Instant) -> Option<Duration> {
+        let is_lost = matches!(self.outcome, Outcome::TimedOut | Outcome::Abandoned);
+        Some(now - self.arrived).filter(|age| is_lost && *age >= PATIENCE_MIN)
+    }
+}
+
+impl Detector {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { recent: None, usual: None, unloaded: None, answered_at: now, evidence: None }
+    }
+
+    pub(crate) fn unloaded(&self) -> Duration {
+        self.unloaded.unwrap_or_default()
+    }
+
+    pub(crate) fn silent_for(&self, now: Instant) -> Duration {
+        now - self.answered_at
+    }
+
+    /// Notes the latency of an answer.
+    pub(crate) fn measure(&mut self, ended: &Ended, now: Instant) {
+        let (Outcome::Answered, Some(start)) = (ended.outcome, ended.start) else { return };
+        let usual = average(self.usual, now - start.at, 8);
+        self.usual = Some(usual);
+        self.recent = Some(average(self.recent, now - ended.arrived, 2));
+        self.unloaded = match start.is_alone {
+            true => Some(average(self.unloaded, now - start.at, 2)),
+            false => self.unloaded.map(|unloaded| unloaded.min(usual)),
+        };
+        self.answered_at = now;
+    }
+
+    /// Weighs a request of a lane that has `requests` others. If it proves overload, returns how long the clients wait.
+    pub(crate) fn judge(
+        &mut self,
+        ended: &Ended,
+        requests: usize,
+        now: Instant,
+    ) -> Option<Duration> {
+        self.evidence.take_if(|evidence| now - evidence.since > EVIDENCE_SPAN_MAX);
+        let Some(patience) = self.as_evidence(ended, requests, now) else {
+            if let (Some(evidence), Outcome::Answered) = (&mut self.evidence, ended.outcome) {
+                evidence.unaffected = evidence.unaffected.saturating_add(1);
+            }
+            return None;
+        };
+        let first = Evidence { since: now, patience, affected: 0, unaffected: 0 };
+        let evidence = self.evidence.get_or_insert(first);
+        evidence.affected = evidence.affected.saturating_add(1);
+        evidence.patience = average(Some(evidence.patience), patience, 4);
+        let is_proof = |evidence: &mut Evidence| {
+            now - evidence.since >= EVIDENCE_SPAN_MIN
+                && evidence.affected >= EVIDENCE_COUNT_MIN.max(evidence.unaffected)
+        };
+        self.evidence.take_if(is_proof).map(|evidence| evidence.patience)
+    }
+
+    /// Returns the patience of the request's client, if the request points to overload.
+    fn as_evidence(&self, ended: &Ended, requests: usize, now: Instant) -> Option<Duration> {
+        let queues_for = |time: Duration| {
+            self.recent.is_some_and(|recent| recent >= time.max(self.unloaded() * 3 / 2))
+        };
+        if let Some(age) = ended.lost_after(now) {
+            let is_jammed = ended.outcome == Outcome::Abandoned && self.silent_for(now) >= SILENCE;
+            return (queues_for(age / 4) || is_jammed).then_some(age);
+        }
+        let is_crowded = ended.outcome == Outcome::Answered && requests >= CROWD;
+        (is_crowded && queues_for(CROWD_PATIENCE / 2)).then_some(CROWD_PATIENCE)
+    }
+}
+
+/// Returns the moving average after `sample`, which gets the weight `1 / samples`.
+pub(crate) fn average(before: Option<Duration>, sample: Duration, samples: u32) -> Duration {
+    before.map_or(sample, |before| (before * (samples - 1) + sample) / samples)
+}

@@ -1,0 +1,154 @@
+//! All requests of a service, and the lane of each. Pure.
+//!
+//! A key with a large part of its lane's requests gets a lane of its own. So a hot item is throttled, and the rest of its table is not.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use tokio::time::Instant;
+
+use crate::detector::{Ended, Start};
+use crate::lane::{Lane, Verdict};
+use crate::queue::Id;
+use crate::{Limits, Outcome, Refusal, Request};
+
+/// A key is hot if it has this many requests, and at least one in this many of its lane.
+const HOT: usize = 8;
+/// A lane may hold this many places for each one that is free.
+const HELD_FOR_EACH_FREE: usize = 16;
+
+/// The lane that the service has named, and the key if the lane is that of a hot key.
+type LaneId = (u64, Option<u64>);
+
+#[derive(Debug)]
+pub(crate) struct Lanes {
+    limits: Limits,
+    next_id: Id,
+    requests: BTreeMap<Id, Record>,
+    /// It has no empty lane.
+    lanes: BTreeMap<LaneId, Lane>,
+    /// The number of requests for each lane and key, outside the lanes of hot keys. It has no zeros.
+    keys: BTreeMap<(u64, u64), usize>,
+}
+
+#[derive(Debug)]
+struct Record {
+    lane: LaneId,
+    /// Its entry in `Lanes::keys`.
+    key: Option<(u64, u64)>,
+    arrived: Instant,
+    phase: Phase,
+}
+
+/// How far a request has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Waiting,
+    Running(Start),
+    Refused,
+}
+
+/// A request that was accepted. It must be passed to [`Lanes::end`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Accepted {
+    pub(crate) id: Id,
+    pub(crate) is_running: bool,
+    pub(crate) has_hot_key: bool,
+}
+
+impl Lanes {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let (requests, lanes, keys) = Default::default();
+        Self { limits, next_id: 0, requests, lanes, keys }
+    }
+
+    /// Starts or queues a request. `decided` gets the waiting requests whose phase changes, which may include this one.
+    pub(crate) fn arrive(
+        &mut self,
+        request: Request,
+        now: Instant,
+        decided: impl FnMut(Id),
+    ) -> Result<Accepted, Refusal> {
+        let lane_id = self.lane_for(request);
+        let free = self.limits.requests_max.saturating_sub(self.requests.len());
+        let held = self.lanes.get(&lane_id).map_or(0, Lane::requests);
+        if held >= free.saturating_mul(HELD_FOR_EACH_FREE) {
+            return Err(Refusal::Full);
+        }
+        if held == 0 {
+            let lane = match self.lanes.get(&(request.lane, None)) {
+                Some(whole) => whole.for_hot_key(now),
+                None => Lane::new(self.limits.running_max, now),
+            };
+            self.lanes.insert(lane_id, lane);
+        }
+        let (id, has_hot_key) = (self.next_id, lane_id.1.is_some());
+        self.next_id += 1;
+        let key = request.key.filter(|_| !has_hot_key).map(|key| (request.lane, key));
+        if let Some(key) = key {
+            *self.keys.entry(key).or_default() += 1;
+        }
+        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
+        let start = lane.arrive(id, request.caller, now);
+        let phase = start.map_or(Phase::Waiting, Phase::Running);
+        self.requests.insert(id, Record { lane: lane_id, key, arrived: now, phase });
+        if start.is_none() {
+            self.advance(lane_id, now, decided);
+        }
+        Ok(Accepted { id, is_running: start.is_some(), has_hot_key })
+    }
+
+    pub(crate) fn phase(&self, id: Id) -> Phase {
+        self.requests.get(&id).expect("the request has not ended").phase
+    }
+
+    /// Ends a request in any phase. `decided` gets the waiting requests whose phase changes.
+    pub(crate) fn end(&mut self, id: Id, outcome: Outcome, now: Instant, decided: impl FnMut(Id)) {
+        let Record { lane, key, arrived, phase } =
+            self.requests.remove(&id).expect("a request ends once");
+        if let Some(Entry::Occupied(mut count)) = key.map(|key| self.keys.entry(key)) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        let start = match phase {
+            Phase::Waiting => None,
+            Phase::Running(start) => Some(start),
+            Phase::Refused => return,
+        };
+        let ended = Ended { outcome, arrived, start };
+        self.lanes.get_mut(&lane).expect("a lane with requests exists").end(id, &ended, now);
+        self.advance(lane, now, decided);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.requests.is_empty() && self.lanes.is_empty() && self.keys.is_empty()
+    }
+
+    fn lane_for(&self, request: Request) -> LaneId {
+        let is_hot = |key: &u64| {
+            let count = self.keys.get(&(request.lane, *key)).copied().unwrap_or(0);
+            let whole = || self.lanes.get(&(request.lane, None)).map_or(0, Lane::requests);
+            self.lanes.contains_key(&(request.lane, Some(*key)))
+                || (count >= HOT && count * HOT >= whole())
+        };
+        (request.lane, request.key.filter(is_hot))
+    }
+
+    /// Starts and refuses what is due in a lane, and removes the lane if it is empty then.
+    fn advance(&mut self, lane_id: LaneId, now: Instant, mut decided: impl FnMut(Id)) {
+        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
+        while let Some((id, verdict)) = lane.next(now) {
+            self.requests.get_mut(&id).expect("a waiting request exists").phase = match verdict {
+                Verdict::Starts(start) => Phase::Running(start),
+                Verdict::IsRefused => Phase::Refused,
+            };
+            decided(id);
+        }
+        if lane.requests() == 0 {
+            self.lanes.remove(&lane_id);
+        }
+    }
+}

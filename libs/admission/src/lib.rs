@@ -1,0 +1,79 @@
+//! Admission control: decides which requests start, wait or are refused when more arrive than can be served (ADR 0066).
+//!
+//! Requests that compete with each other form a *lane*, such as the writes of one table. A lane is unlimited until it shows
+//! overload. Then only a *window* of its requests runs, and the others wait in a queue that is fair between callers. A request that
+//! has waited too long is refused. It has not started, so a refusal never follows an effect.
+//!
+//! The rules are pure, and take the time as a parameter:
+//!
+//! - `lanes` gives each request its lane, and a hot key a lane of its own.
+//! - `lane` starts and refuses requests, with its `queue` and its `window`.
+//! - `detector` tells overload from a burst, a failover or a slow network.
+//!
+//! [`Admission`] adds the lock, the clock and the waiting. [`Pacer`] shares the runtime's threads between lanes.
+
+mod admission;
+mod detector;
+mod lane;
+mod lanes;
+mod pacer;
+mod queue;
+#[cfg(test)]
+mod tests;
+mod window;
+
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+pub use self::admission::{Admission, AdmissionMetrics, Ticket};
+pub use self::pacer::Pacer;
+
+/// The fixed bounds of an [`Admission`].
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The most requests that run or wait, in all lanes together. One lane cannot take the last seventeenth of these places.
+    pub requests_max: usize,
+    /// The most requests of a lane that run at once. Without it, an overloaded lane finds its own limit.
+    pub running_max: Option<usize>,
+}
+
+/// What admission control knows of a request. Each member is a number that the service chooses, usually with [`id_of`].
+#[derive(Clone, Copy, Debug)]
+pub struct Request {
+    /// The request's lane.
+    pub lane: u64,
+    /// The item that it needs for itself, if any.
+    pub key: Option<u64>,
+    /// Who sends it. The callers of a lane take turns.
+    pub caller: u64,
+}
+
+/// Why a request has not started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// Its lane has more requests than it can serve.
+    Overloaded,
+    /// Its key has more requests than it can serve.
+    HotKey,
+    /// [`Limits::requests_max`] is reached.
+    Full,
+}
+
+/// How a request has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The service has done the work. A failed condition is an answer, too.
+    Answered,
+    /// The service has rejected it without doing the work, so its latency says nothing about the load.
+    Rejected,
+    /// The service has given up at its deadline.
+    TimedOut,
+    /// The client has gone.
+    Abandoned,
+}
+
+/// Returns the number for a lane, key or caller. It is the same in every run of a program, and must not be stored.
+pub fn id_of(name: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,273 @@
+//! Clients against a model of a service, in simulated time.
+//!
+//! The service has a bottleneck that serves in the order of arrival, as a latch or a log does. Several nodes send to it, each with
+//! its own admission control.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::{Admission, AdmissionMetrics, Limits, Outcome, Refusal, Request};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MILLI: Duration = Duration::from_millis(1);
+const DEADLINE: Duration = Duration::from_secs(5);
+const UNLIMITED: Limits = Limits { requests_max: usize::MAX, running_max: None };
+const PLAIN: Request = Request { lane: 1, key: None, caller: 1 };
+
+struct Service {
+    nodes: Vec<Admission>,
+    servers: Arc<Semaphore>,
+    cost: Duration,
+    /// A delay of each request that does not depend on the load.
+    round_trip: Duration,
+    /// No request is served in these seconds.
+    stall: Range<f64>,
+    began: Instant,
+}
+
+/// What the clients of one kind have seen.
+#[derive(Debug, Default)]
+struct Seen {
+    /// The times of the answers, in seconds.
+    answers: Vec<f64>,
+    refusals: Vec<Refusal>,
+}
+
+impl Seen {
+    fn rate(&self, seconds: Range<f64>) -> f64 {
+        let answers = self.answers.iter().filter(|at| seconds.contains(at)).count();
+        answers as f64 / (seconds.end - seconds.start)
+    }
+}
+
+/// A kind of client.
+#[derive(Clone, Copy)]
+struct Client {
+    request: Request,
+    timeout: Duration,
+    /// Whether its requests pass the bottleneck.
+    is_costly: bool,
+}
+
+const IMPATIENT: Client = Client { request: PLAIN, timeout: SECOND, is_costly: true };
+const PATIENT: Client = Client { timeout: Duration::from_secs(60), ..IMPATIENT };
+
+impl Service {
+    fn new(nodes: usize, servers: usize, cost_millis: u32) -> Self {
+        let node = |_| Admission::new(UNLIMITED, AdmissionMetrics::default());
+        Self {
+            nodes: (0..nodes).map(node).collect(),
+            servers: Arc::new(Semaphore::new(servers)),
+            cost: MILLI * cost_millis,
+            round_trip: MILLI,
+            stall: 0.0..0.0,
+            began: Instant::now(),
+        }
+    }
+
+    fn at(&self, seconds: f64) -> Instant {
+        self.began + Duration::from_secs_f64(seconds)
+    }
+
+    async fn work(&self, is_costly: bool) {
+        if self.stall.contains(&self.began.elapsed().as_secs_f64()) {
+            sleep_until(self.at(self.stall.end)).await;
+        }
+        if is_costly {
+            let (server, cost) = (Arc::clone(&self.servers).acquire_owned().await, self.cost);
+            // Work that has begun is done, also if its client leaves.
+            let mut work = JoinSet::new();
+            work.spawn(sleep(cost).map(move |()| drop(server)));
+            work.detach_all();
+            sleep(cost).await;
+        }
+        sleep(self.round_trip).await;
+    }
+
+    /// Makes one attempt, and returns whether it was answered.
+    async fn attempt(&self, client: Client, number: usize, seen: &Mutex<Seen>) -> bool {
+        let call = async {
+            let ticket =
+                self.nodes[number % self.nodes.len()].admit(client.request, DEADLINE).await?;
+            let is_answered = timeout(DEADLINE, self.work(client.is_costly)).await.is_ok();
+            ticket.end(if is_answered { Outcome::Answered } else { Outcome::TimedOut });
+            Ok(is_answered)
+        };
+        let result = timeout(client.timeout, call).await.unwrap_or(Ok(false));
+        match result {
+            Ok(true) => seen.lock().answers.push(self.began.elapsed().as_secs_f64()),
+            Ok(false) => {}
+            Err(refusal) => seen.lock().refusals.push(refusal),
+        }
+        result == Ok(true)
+    }
+
+    /// Sends requests at each of `rates`, in its seconds. Each request gets three attempts.
+    async fn open_loop(self: &Arc<Self>, client: Client, rates: &[(Range<f64>, f64)]) -> Seen {
+        let (seen, mut tasks) = (Arc::new(Mutex::new(Seen::default())), JoinSet::new());
+        for (seconds, rate) in rates {
+            let times = (0..).map(|number| seconds.start + f64::from(number) / rate);
+            for due in times.take_while(|due| *due < seconds.end) {
+                sleep_until(self.at(due)).await;
+                let (service, seen, number) = (Arc::clone(self), Arc::clone(&seen), tasks.len());
+                tasks.spawn(async move {
+                    for attempt in 0..3 {
+                        if service.attempt(client, number, &seen).await {
+                            break;
+                        }
+                        sleep(MILLI * u32::try_from((number * 37 % 50) << attempt).unwrap()).await;
+                    }
+                });
+            }
+        }
+        tasks.join_all().await;
+        Arc::into_inner(seen).unwrap().into_inner()
+    }
+
+    /// Runs `clients` that each wait for their answer, in these seconds.
+    async fn closed_loop(&self, client: Client, clients: usize, seconds: Range<f64>) -> Seen {
+        let seen = Mutex::default();
+        sleep_until(self.at(seconds.start)).await;
+        let run = async |number| {
+            while Instant::now() < self.at(seconds.end) {
+                if !self.attempt(client, number, &seen).await {
+                    sleep(MILLI * 50).await;
+                }
+            }
+        };
+        join_all((0..clients).map(run)).await;
+        seen.into_inner()
+    }
+}
+
+/// Offers half the capacity, then `factor` times the capacity, and then half again.
+async fn check_overload(service: Service, client: Client, factor: f64) {
+    let capacity = service.servers.available_permits() as f64 / service.cost.as_secs_f64();
+    let (half, service) = (capacity / 2.0, Arc::new(service));
+    let rates = [(0.0..2.0, half), (2.0..14.0, factor * capacity), (14.0..20.0, half)];
+    let seen = service.open_loop(client, &rates).await;
+    let seconds = (0..20).map(|at| seen.rate(f64::from(at)..f64::from(at + 1)));
+    let story = format!("capacity {capacity}, factor {factor}: {:?}", Vec::from_iter(seconds));
+    assert!(seen.rate(2.0..14.0) >= 0.7 * capacity, "{story}");
+    assert!(seen.rate(8.0..14.0) >= 0.9 * capacity, "{story}");
+    assert!(seen.rate(16.0..20.0) >= 0.95 * half, "{story}");
+    assert!(!seen.refusals.is_empty(), "{story}");
+    assert!(service.nodes.iter().all(Admission::is_empty));
+}
+
+#[tokio::test(start_paused = true)]
+async fn goodput_stays_near_the_capacity_and_returns() {
+    for (nodes, servers, cost_millis, factor) in
+        [(1, 1, 13, 2.0), (3, 1, 13, 2.0), (3, 2, 100, 2.0), (3, 4, 10, 2.0), (1, 1, 20, 10.0)]
+    {
+        check_overload(Service::new(nodes, servers, cost_millis), IMPATIENT, factor).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_without_timeouts_is_throttled() {
+    check_overload(Service::new(1, 2, 10), PATIENT, 2.0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_network_does_not_close_the_window() {
+    let service = Service { round_trip: MILLI * 200, ..Service::new(3, 1, 10) };
+    check_overload(service, IMPATIENT, 2.0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_that_begins_in_a_failover_is_noticed() {
+    let service = Arc::new(Service { stall: 0.0..1.5, ..Service::new(1, 1, 20) });
+    let seen = service.open_loop(IMPATIENT, &[(0.0..10.0, 200.0)]).await;
+    assert!(seen.rate(6.0..10.0) >= 45.0, "{}", seen.rate(6.0..10.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_wait_for_their_answers_are_not_refused() {
+    let service = Service::new(1, 1, 13);
+    let seen = service.closed_loop(PATIENT, 256, 0.0..20.0).await;
+    assert_eq!(seen.refusals, []);
+    assert!(seen.rate(0.0..20.0) >= 75.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_application_that_stops_gets_no_other_refused() {
+    let service = Service::new(1, 1, 13);
+    let stopping = timeout(SECOND * 5, service.closed_loop(PATIENT, 100, 0.0..20.0));
+    let (seen, _) = tokio::join!(service.closed_loop(PATIENT, 150, 0.0..20.0), stopping);
+    assert_eq!(seen.refusals, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_not_refused() {
+    let service = Arc::new(Service::new(1, 5, 10));
+    let seen = service.open_loop(PATIENT, &[(0.0..0.5, 3_000.0), (0.5..6.0, 100.0)]).await;
+    assert_eq!((seen.refusals, seen.answers.len()), (vec![], 2_050));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_is_not_refused() {
+    for client in [IMPATIENT, PATIENT] {
+        let service = || Arc::new(Service { stall: 1.0..3.0, ..Service::new(1, 5, 10) });
+        let seen = service().open_loop(client, &[(0.0..8.0, 250.0)]).await;
+        assert_eq!(seen.refusals, []);
+        // The first clients in the stall use up their three attempts.
+        assert!(seen.answers.len() >= 1_900, "{}", seen.answers.len());
+        assert_eq!(service().closed_loop(client, 256, 0.0..6.0).await.refusals, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_key_table_or_caller_that_causes_the_load_pays() {
+    let hot = Client { request: Request { key: Some(1), ..PLAIN }, ..IMPATIENT };
+    for (request, is_costly) in [
+        (Request { key: Some(2), ..PLAIN }, false),
+        (Request { lane: 2, ..hot.request }, false),
+        (Request { caller: 2, ..hot.request }, true),
+    ] {
+        let service = Arc::new(Service::new(1, 1, 10));
+        // Only a request that needs the bottleneck may wait at all.
+        let timeout = if is_costly { MILLI * 250 } else { MILLI * 3 };
+        let (loud, quiet) = tokio::join!(
+            service.open_loop(hot, &[(0.0..8.0, 200.0)]),
+            service.open_loop(Client { request, timeout, is_costly }, &[(5.0..8.0, 20.0)]),
+        );
+        assert_eq!(loud.refusals.last(), Some(&Refusal::HotKey));
+        assert_eq!((quiet.refusals, quiet.answers.len()), (vec![], 60), "{request:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_client_has_gone_never_starts() {
+    let limits = Limits { running_max: Some(1), ..UNLIMITED };
+    let admission = Admission::new(limits, AdmissionMetrics::default());
+    let running = admission.admit(PLAIN, SECOND).await.unwrap();
+    assert!(timeout(MILLI, admission.admit(PLAIN, SECOND)).await.is_err());
+    assert_eq!(admission.admit(PLAIN, SECOND).await.unwrap_err(), Refusal::Overloaded);
+    let end = sleep(MILLI * 5).map(|()| running.end(Outcome::Answered));
+    let (next, ()) = tokio::join!(admission.admit(PLAIN, SECOND), end);
+    assert_eq!(next.unwrap().waited(), MILLI * 5);
+    assert!(admission.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_lane_cannot_take_all_places() {
+    let limits = Limits { requests_max: 170, ..UNLIMITED };
+    let admission = Admission::new(limits, AdmissionMetrics::default());
+    let mut tickets = Vec::new();
+    for (lane, expected) in [(1, 160), (2, 170)] {
+        while let Ok(ticket) = admission.admit(Request { lane, ..PLAIN }, SECOND).await {
+            tickets.push(ticket);
+        }
+        assert_eq!(tickets.len(), expected);
+    }
+    assert_eq!(admission.admit(PLAIN, SECOND).await.unwrap_err(), Refusal::Full);
+}
