@@ -35,6 +35,10 @@ const KEEP_ALIVE: HeaderValue = HeaderValue::from_static("keep-alive");
 /// Seconds that a connection may take to write its last answer after it was told to close.
 pub(super) const CLOSE_TICKS: u32 = 10;
 
+/// At the connection limit, a connection may be closed after this many sweeps without a request. One that was just used is likely
+/// to have the next request on its way.
+pub(super) const EVICTABLE_TICKS: u32 = 2;
+
 /// Close after the present request. Without a verdict (0) a connection stays open.
 const VERDICT_CLOSE: u8 = 1;
 /// Drop the connection.
@@ -93,6 +97,21 @@ impl Connections {
                 state.judge(VERDICT_CLOSE);
             }
         }
+    }
+
+    /// Tells the connection that has been idle the longest to close. Returns `false` if none has been idle for [`EVICTABLE_TICKS`].
+    pub(super) fn close_longest_idle(&self) -> bool {
+        let (now, open) = (self.tick.load(Ordering::Relaxed), self.open.lock());
+        let idle = |state: &ConnectionState| {
+            now.wrapping_sub(state.last_active_tick.load(Ordering::Relaxed))
+        };
+        let evictable = open.by_id.values().filter(|state| {
+            !state.in_handler.load(Ordering::Acquire)
+                && state.verdict.load(Ordering::Acquire) == 0
+                && idle(state) >= EVICTABLE_TICKS
+        });
+        let longest = evictable.max_by_key(|state| idle(state));
+        longest.inspect(|state| state.judge(VERDICT_CLOSE)).is_some()
     }
 
     /// Tells all connections, also those that register later, to close after their present request.

@@ -1,7 +1,7 @@
 //! The HTTP/1.1 server: accepts connections, limits and runs them, and closes them when the process shuts down.
 //!
-//! At the connection limit the server either stops accepting, so that new clients wait in the kernel's
-//! backlog, or closes new connections at once, so that clients try another server. It counts both. When the token of its owner is
+//! At the connection limit the server closes the longest idle connection. If none is idle, it either stops accepting, so that new
+//! clients wait in the kernel's backlog, or closes new connections at once, so that clients try another server. When the token of its owner is
 //! cancelled, it stops accepting, and each connection closes after its present request. The owner's shutdown waits for that.
 
 use std::error::Error;
@@ -37,6 +37,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failed `accept`. The process is usually out of file descriptors then, and would retry in a busy loop until one is
 /// closed.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// How long a new client waits for an evicted connection to end, before the server evicts another. A connection in the middle of a
+/// message does not end at once.
+const EVICTION_WAIT: Duration = Duration::from_millis(100);
 
 /// Time for a TLS handshake. It takes up to three round trips, also on a slow connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,7 +84,7 @@ pub struct ServerOptions {
     pub memory: Budget,
 }
 
-/// What happens to a client when the connection limit is reached.
+/// What happens to a client when the connection limit is reached, and no connection is idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OverLimit {
     /// It waits in the kernel's backlog until another connection ends.
@@ -113,6 +117,8 @@ const CONNECTIONS: &str = "connections";
 /// Counter; `_total` is added by the encoder.
 const LIMIT_STALLS: &str = "connection_limit_stalls";
 /// Counter; `_total` is added by the encoder.
+const EVICTIONS: &str = "connections_evicted";
+/// Counter; `_total` is added by the encoder.
 const ACCEPT_ERRORS: &str = "accept_errors";
 
 /// The metrics of one server.
@@ -120,6 +126,7 @@ const ACCEPT_ERRORS: &str = "accept_errors";
 pub struct ServerMetrics {
     connections: Gauge,
     limit_stalls: Counter,
+    evictions: Counter,
     accept_errors: Counter,
 }
 
@@ -132,6 +139,11 @@ impl ServerMetrics {
             LIMIT_STALLS,
             "Clients that the connection limit has made wait, or closed",
             metrics.limit_stalls.clone(),
+        );
+        registry.register(
+            EVICTIONS,
+            "Idle connections that were closed for a new client, at the connection limit",
+            metrics.evictions.clone(),
         );
         registry.register(
             ACCEPT_ERRORS,
@@ -230,18 +242,19 @@ where
         let idle_ticks = u32::try_from(options.idle_timeout.as_secs()).unwrap_or(u32::MAX);
         let connections_max = options.share.cap(options.connections_max);
         info!(server = options.name, connections_max, address = ?listener.local_addr().ok(), "listening");
+        let mut waiting = None;
         loop {
             tokio::select! {
                 biased;
                 () = token.cancelled() => break,
                 _ = sweeps.tick() => connections.sweep(idle_ticks),
-                accepted = self.accept(&listener) => match accepted {
+                accepted = self.accept(&listener, &mut waiting) => match accepted {
                     Ok((stream, permit)) => self.start(stream, permit, door.clone(), tasks),
                     Err(error) => self.accept_failed(&error).await,
                 },
             }
         }
-        drop(listener);
+        drop((listener, waiting));
         connections.drain();
         info!(server = options.name, connections = connections.len(), "draining");
     }
@@ -261,33 +274,41 @@ where
         }
     }
 
-    /// Waits until the connection limit allows another client, then for that client.
+    /// Waits for a client, and then for its place under the connection limit. `waiting` holds the client in between.
     ///
     /// # Cancel safety
     /// Dropping the future loses no accepted client and no place under the limit.
     async fn accept(
         &self,
         listener: &TcpListener,
+        waiting: &mut Option<TcpStream>,
     ) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
-        let permits = Arc::clone(&self.shared.permits);
-        if self.shared.options.over_limit == OverLimit::IsClosed {
-            loop {
-                let (stream, _peer) = listener.accept().await?;
-                match Arc::clone(&permits).try_acquire_owned() {
-                    Ok(permit) => return Ok((stream, permit)),
-                    Err(_full) => self.shared.options.metrics.limit_stalls.inc(),
-                };
+        let Shared { options, connections, permits, .. } = &*self.shared;
+        loop {
+            if waiting.is_none() {
+                if options.over_limit == OverLimit::Waits && permits.available_permits() == 0 {
+                    options.metrics.limit_stalls.inc();
+                }
+                *waiting = Some(listener.accept().await?.0);
+            }
+            let mut permit = Arc::clone(permits).try_acquire_owned().ok();
+            if permit.is_none() {
+                if connections.close_longest_idle() {
+                    options.metrics.evictions.inc();
+                } else if options.over_limit == OverLimit::IsClosed {
+                    options.metrics.limit_stalls.inc();
+                    *waiting = None;
+                    continue;
+                }
+                let freed = Arc::clone(permits).acquire_owned();
+                permit = tokio::time::timeout(EVICTION_WAIT, freed).await.ok().and_then(Result::ok);
+            }
+            if let Some(permit) = permit
+                && let Some(stream) = waiting.take()
+            {
+                return Ok((stream, permit));
             }
         }
-        let permit = match Arc::clone(&permits).try_acquire_owned() {
-            Ok(permit) => permit,
-            Err(_full) => {
-                self.shared.options.metrics.limit_stalls.inc();
-                permits.acquire_owned().await.map_err(io::Error::other)?
-            }
-        };
-        let (stream, _peer) = listener.accept().await?;
-        Ok((stream, permit))
     }
 
     fn start<D, G>(

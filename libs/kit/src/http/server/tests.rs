@@ -136,6 +136,35 @@ async fn at_the_connection_limit_clients_wait_for_a_place() {
 }
 
 #[tokio::test]
+async fn at_the_connection_limit_the_longest_idle_connection_makes_way() {
+    for over_limit in [OverLimit::Waits, OverLimit::IsClosed] {
+        let (listener, address) = listen().await;
+        let tasks = TaskOwner::new("test");
+        let options =
+            ServerOptions { connections_max: 2, over_limit, ..ServerOptions::new("test") };
+        let server = HttpServer::new(options, echo);
+        let (running, owner) = (server.clone(), tasks.clone());
+        tasks.spawn("server", async move { running.run(listener, &owner).await });
+        let ask = async |client: &mut TcpStream| {
+            client.write_all(post("answer").as_bytes()).await.unwrap();
+            tokio::time::timeout(GRACE, read_until(client, "answer")).await.unwrap();
+            for _ in 0..crate::http::connection::EVICTABLE_TICKS {
+                server.shared.connections.sweep(60);
+            }
+        };
+        let mut first = TcpStream::connect(address).await.unwrap();
+        let mut second = TcpStream::connect(address).await.unwrap();
+        ask(&mut second).await;
+        ask(&mut first).await;
+        ask(&mut TcpStream::connect(address).await.unwrap()).await;
+        assert_eq!(second.read(&mut [0; 1]).await.unwrap(), 0);
+        ask(&mut first).await;
+        assert_eq!(server.shared.options.metrics.evictions.get(), 1);
+        tasks.shutdown(GRACE).await;
+    }
+}
+
+#[tokio::test]
 async fn a_drain_finishes_the_request_at_hand_and_closes_idle_connections() {
     let (listener, address) = listen().await;
     let tasks = TaskOwner::new("test");
