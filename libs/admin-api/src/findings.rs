@@ -4,6 +4,7 @@ mod action;
 mod backups;
 mod disks;
 mod groups;
+mod requests;
 mod world;
 
 use std::collections::BTreeSet;
@@ -110,6 +111,8 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     found.extend(world::of_clocks(cluster, commands));
     found.extend(of_the_whole(cluster, commands));
     found.extend(cluster.encryption.iter().flat_map(|status| status.findings(commands)));
+    // Last of their severity, because any other finding may be their cause.
+    found.extend(requests::of_requests(cluster));
     found.sort_by_key(|finding| finding.severity);
     found
 }

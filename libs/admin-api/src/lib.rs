@@ -26,6 +26,7 @@ mod maintenance;
 mod metrics;
 mod moves;
 mod replication;
+mod requests;
 mod restore;
 mod restored;
 mod rollback;
@@ -45,6 +46,7 @@ pub use replication::{
     GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, Peer, REPLICATION_PORT,
     RejoinPreview, RejoinPreviewRequest, ReplicaLinkStatus, ReplicationChange, ReplicationStatus,
 };
+pub use requests::{Stage, TroubledRequests};
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
     RestoreClusterResponse, RestoreSource, RestoreTableRequest, RestoreTableResponse,
@@ -219,6 +221,9 @@ pub struct NodeStatus {
     /// The node cannot reload its credentials file, and still accepts the earlier keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unusable_credentials: bool,
+    /// The tables whose requests to this node keep going badly: the five worst.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub troubled_requests: Vec<TroubledRequests>,
 }
 
 fn is_zero(number: &u64) -> bool {

@@ -52,6 +52,11 @@ pub enum Action {
         /// Whether it needs `--deleted`.
         deleted: bool,
     },
+    /// Send fewer or cheaper requests to a table, or add capacity.
+    ReduceLoad {
+        /// The name of the table.
+        table: String,
+    },
     /// Follow the text. An action of a later release is read as this one.
     #[default]
     #[serde(other)]
