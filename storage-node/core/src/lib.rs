@@ -16,6 +16,7 @@ pub mod reach;
 pub mod reports;
 pub mod room;
 pub mod routing;
+pub mod stage;
 mod strangers;
 
 use std::sync::atomic::{AtomicU8, Ordering};

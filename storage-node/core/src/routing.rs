@@ -22,6 +22,7 @@ use stator_table::keys::StorageId;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Cluster;
+use super::stage::{Stage, note_stage};
 
 /// How long a request may take. An election mostly ends within 2 s, so even a request that arrives at its beginning is usually
 /// answered.
@@ -34,6 +35,8 @@ const ATTEMPT_FIRST: Duration = Duration::from_millis(1_500);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 const BACK_OFF_FIRST: Duration = Duration::from_millis(5);
 const BACK_OFF_MAX: Duration = Duration::from_millis(100);
+
+const UNKNOWN: &str = "The request timed out and its outcome is unknown";
 
 /// Why a request has no result.
 #[derive(Debug)]
@@ -136,6 +139,7 @@ impl Cluster {
             let attempt_deadline = deadline.min(self.attempt_deadline(remote, attempt_time));
             let refusal = match target {
                 Some(node) if node == self.node_id() => {
+                    note_stage(Stage::Replica);
                     match routed.local(self, attempt_deadline).await {
                         Ok(output) => return Ok(output),
                         Err(refusal) => refusal,
@@ -159,9 +163,12 @@ impl Cluster {
             if let Refusal::NotLeader { hint } = &refusal {
                 self.reach.note_leader(routed.group(), *hint);
             }
+            let is_reached = !matches!(refusal, Refusal::NotLeader { .. })
+                && !remote.is_some_and(|node| self.reach.is_silent(node));
             match refusal {
                 Refusal::Api { status, body } => {
-                    return Err(RouteError::Api(ApiError::from_json_body(status, &body)));
+                    let error = ApiError::from_json_body(status, &body);
+                    return Err(after_attempts(error, *unknown && !routed.any_replica()).into());
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
                 Refusal::Unknown => *unknown = true,
@@ -182,14 +189,17 @@ impl Cluster {
             if self.catalog.current().has_ended(routed.group()) {
                 // Only that group knew what became of an attempt without an answer.
                 return Err(if *unknown {
-                    self.expired(routed, true).into()
+                    self.expired(routed, true, is_reached).into()
                 } else {
                     RouteError::Stale
                 });
             }
             let again = Instant::now() + back_off / 2 + self.random.jitter(back_off);
             if again >= deadline {
-                return Err(RouteError::Api(self.expired(routed, *unknown)));
+                return Err(RouteError::Api(self.expired(routed, *unknown, is_reached)));
+            }
+            if !is_reached {
+                note_stage(Stage::Election);
             }
             Box::pin(self.pause(routed.group(), again)).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
@@ -220,11 +230,11 @@ impl Cluster {
         self.ask(routed, node, deadline.min(self.attempt_deadline(Some(node), ATTEMPT_FIRST))).await
     }
 
-    /// The error at the deadline, which SDKs retry.
+    /// The error at the deadline, which SDKs retry. `is_reached` says whether the last attempt has found the right node.
     ///
     /// A replica without a table's key refuses and gives no reason. Nodes share their keys, so the router then lacks it too.
-    fn expired<R: Routed>(&self, routed: &R, unknown: bool) -> ApiError {
-        const UNKNOWN: &str = "The request timed out and its outcome is unknown";
+    fn expired<R: Routed>(&self, routed: &R, unknown: bool, is_reached: bool) -> ApiError {
+        const BUSY: &str = "The node of the partition was reached, but could not start the request in time; the request was not executed";
         const NO_LEADER: &str =
             "No leader for the partition could be reached in time; the request was not executed";
         const OUTDATED: &str = "this node stays out of its replica groups while a volume may be outdated; see `stator status`";
@@ -235,6 +245,7 @@ impl Cluster {
         ApiError::internal(match (unknown, cause) {
             (true, None) => UNKNOWN.to_owned(),
             (true, Some(cause)) => format!("{UNKNOWN}; {cause}"),
+            (false, None) if is_reached => BUSY.to_owned(),
             (false, None) => NO_LEADER.to_owned(),
             (false, Some(cause)) => format!("The request was not executed, because {cause}"),
         })
@@ -298,6 +309,7 @@ impl Cluster {
         node: NodeId,
         deadline: Instant,
     ) -> Result<R::Output, Refusal> {
+        note_stage(Stage::OtherNode);
         let request = routed.request(millis_until(deadline));
         let answer = tokio::select! {
             biased;
@@ -362,6 +374,15 @@ impl Cluster {
     }
 }
 
+/// Returns the client's error for a replica's `error`. Throttling promises that the request had no effect. An earlier attempt without
+/// an answer may still arrive and be executed, so the outcome is then unknown.
+fn after_attempts(error: ApiError, may_take_effect: bool) -> ApiError {
+    if may_take_effect && error.is_throttled() {
+        return ApiError::internal(format!("{UNKNOWN}; a second attempt was throttled"));
+    }
+    error
+}
+
 /// Milliseconds until `deadline`, as messages carry it.
 pub fn millis_until(deadline: Instant) -> u32 {
     let left = deadline.saturating_duration_since(Instant::now());
@@ -371,4 +392,20 @@ pub fn millis_until(deadline: Instant) -> u32 {
 /// The deadline that a message carries, but at most [`REQUEST_TIMEOUT`] from now.
 pub fn deadline_in(millis: u32) -> Instant {
     Instant::now() + Duration::from_millis(u64::from(millis)).min(REQUEST_TIMEOUT)
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::error::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn throttling_is_reported_only_if_no_attempt_can_take_effect() {
+        let code = |may_take_effect| {
+            after_attempts(ApiError::new(ErrorCode::ThrottlingException, ""), may_take_effect).code
+        };
+        assert_eq!(code(false), ErrorCode::ThrottlingException);
+        assert_eq!(code(true), ErrorCode::InternalServerError);
+    }
 }
