@@ -37,6 +37,9 @@ pub use self::mirrors::{MirrorArgs, MirrorSettings};
 pub use self::quotas::QuotaArgs;
 pub use self::upkeep::UpkeepArgs;
 
+/// The default limit of client connections.
+pub const CONNECTIONS_MAX: u32 = 4_096;
+
 /// The port of node-to-node RPC, unless told otherwise.
 pub(crate) const RPC_PORT: u16 = 7000;
 
@@ -218,6 +221,10 @@ pub struct ServeArgs {
     /// Address of the ops port: liveness, readiness, metrics, log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9090")]
     pub ops_listen: SocketAddr,
+    /// Maximum number of client connections. At the limit, a new client takes the place of the longest idle connection.
+    #[arg(long, env = "STATOR_CONNECTIONS_MAX", default_value_t = CONNECTIONS_MAX,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    pub connections_max: u32,
     /// Number of data groups of a new cluster, 1 to 256. Default: two for each node, so that leaders spread evenly. A cluster
     /// adds groups by itself when all are busy, up to two for each node.
     #[arg(long, env = "STATOR_GROUPS", value_parser = clap::value_parser!(u32).range(1..=256))]

@@ -18,7 +18,7 @@ use stator_kit::task::TaskOwner;
 use stator_storage_node::commands;
 use stator_storage_node::commands::admin_client::AdminError;
 use stator_storage_node::commands::remove_node;
-use stator_storage_node::config::{Cli, Command, DevArgs, Peer, ServeArgs};
+use stator_storage_node::config::{CONNECTIONS_MAX, Cli, Command, DevArgs, Peer, ServeArgs};
 use stator_storage_node::log_targets;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
@@ -223,6 +223,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         cache_metrics: console.cache_metrics,
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
+        connections_max: CONNECTIONS_MAX,
         engine,
         throttling,
         unsupported_settings: UnsupportedSettings::Store,
@@ -257,6 +258,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         admin_listen,
         replication_listen,
         ops_listen,
+        connections_max,
         groups,
         read_leases,
         throttling,
@@ -303,6 +305,7 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         cache_metrics: console.cache_metrics,
         read_leases,
         request_memory_bytes: memory.request_memory_bytes,
+        connections_max,
         engine,
         throttling,
         unsupported_settings: UnsupportedSettings::Refuse,

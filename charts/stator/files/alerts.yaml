@@ -39,6 +39,16 @@ groups:
             For ProvisionedThroughput and MaxOnDemandThroughput, raise the limit with UpdateTable or in the Table.
             For KeyRangeThroughput, spread the requests over more partition keys.
             For AccountLimit, raise the warm throughput, or let the load grow more slowly.
+            For ClusterCapacity, send fewer or cheaper requests, or give the nodes more processor time or faster disks.
+      - alert: StatorConnectionLimit
+        expr: rate(stator_api_connection_limit_stalls_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Storage node {{ $labels.instance }} is at its limit of client connections"
+          description: >-
+            It closes idle connections for new clients, and new clients wait if none is idle.
+            Raise --connections-max, make the connection pools of the clients smaller, or add nodes.
       - alert: StatorIndexLag
         expr: max by (namespace, stator_cluster, table) (stator_index_lag_seconds) > 10
         for: 5m

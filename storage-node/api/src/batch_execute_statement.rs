@@ -1,5 +1,6 @@
 //! BatchExecuteStatement: up to 25 PartiQL statements, all of them reads or all writes, each by itself.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,9 +18,10 @@ use stator_model::partiql::{Select, Statement, WriteKind};
 use stator_model::value::item_size_bytes;
 use stator_table::codec_json::attributes_to_json;
 
+use super::admission::{Kind, Scope};
 use super::call::{Call, Gate};
 use super::consumed::{ByTable, Consumed, write_reports};
-use super::memory::{ITEM_COST_BYTES, grow_reservation};
+use super::memory::ITEM_COST_BYTES;
 use super::partiql::{
     EXISTS_ALONE, not_one_item, parse_statement, plan_write, request_facts, returned, run_write,
     select, shaped,
@@ -81,12 +83,29 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     check_kinds(&statements)?;
     check_distinct(&prepared)?;
     let reads = statements.iter().flatten().filter(|statement| statement.is_read()).count();
-    let waited = grow_reservation(gate.memory(), reads * ITEM_COST_BYTES).await?;
-    for target in prepared.iter_mut().filter_map(|one| one.target.as_mut().ok()) {
-        target.call.deadline += waited;
-    }
-    let answers = join_all(prepared.iter().map(run_one)).await;
+    let first = prepared.iter().find_map(|one| one.target.as_ref().ok());
+    let answers = match first.map(|target| (target.call.clone(), Arc::clone(&target.table))) {
+        Some((mut call, table)) => {
+            let kind = if reads > 0 { Kind::Query } else { Kind::Write };
+            let admitted = call.admit(&table, kind, Scope::Table).await?;
+            admitted.run(pin!(run_all(&call, &mut prepared, reads))).await?
+        }
+        None => join_all(prepared.iter().map(run_one)).await,
+    };
     Ok(response(&prepared, &answers, request.return_consumed_capacity))
+}
+
+/// Reserves memory for the items of `reads`, and executes all statements within the deadline of `call`.
+async fn run_all(
+    call: &Call<'_>,
+    prepared: &mut [Prepared<'_>],
+    reads: usize,
+) -> Result<Vec<Answer>, ApiError> {
+    let deadline = call.deadline_after_reserving(reads * ITEM_COST_BYTES).await?;
+    for target in prepared.iter_mut().filter_map(|one| one.target.as_mut().ok()) {
+        target.call.deadline = deadline;
+    }
+    Ok(join_all(prepared.iter().map(run_one)).await)
 }
 
 /// Parses one statement of the batch. It refuses `EXISTS`, which needs a transaction.

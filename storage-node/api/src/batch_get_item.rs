@@ -2,6 +2,7 @@
 
 mod rounds;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use stator_model::key::PrimaryKey;
 use stator_model::operations::{BatchGetItemRequest, KeysAndAttributes, ReturnConsumedCapacity};
 
 use self::rounds::Rounds;
+use super::admission::{Kind, Scope, first};
 use super::call::{Call, Gate};
 use super::consumed::{Consumed, write_reports};
 use super::get_item::write_stored;
@@ -62,7 +64,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         }
         reads.push(TableRead { given, table, asked, keys, projection });
     }
-    let answers = read_tables(&mut call, &reads).await?;
+    let admitted = call.admit(&first(&reads)?.table, Kind::Query, Scope::Table).await?;
+    let answers = admitted.run(pin!(read_tables(&mut call, &reads))).await?;
     for (read, answer) in reads.iter().zip(&answers) {
         call.count_usage(&read.given, Usage::Read, answer.consumed.total());
     }

@@ -1,17 +1,20 @@
 //! BatchWriteItem: up to 25 puts and deletes, each by itself.
 //!
-//! Everything is validated before anything is written. A write that got no answer in time comes back in
-//! UnprocessedItems, because a put or delete may be repeated. The call fails only when no write was answered.
+//! Everything is validated before anything is written. A write that was refused for now, or got no answer in time, comes back in
+//! UnprocessedItems, because a put or delete may be repeated. The call fails when no write was executed, or when no retry can help.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
 use bytes::Bytes;
+use stator_catalog::message::WriteOutcome;
 use stator_items::write::ItemWrite;
 use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::json::{Object, write_list};
 use stator_model::operations::{BatchWriteItemRequest, WriteRequest};
 use stator_table::WriteAction;
 
+use super::admission::{Kind, Scope, first};
 use super::call::{Call, Gate};
 use super::consumed::{Consumed, write_reports};
 use super::item_collection::Collections;
@@ -46,16 +49,15 @@ struct Done<'a> {
 }
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
-    let (call, request) = gate.authorize_items(BatchWriteItemRequest::parse(gate.body())?)?;
+    let (mut call, request) = gate.authorize_items(BatchWriteItemRequest::parse(gate.body())?)?;
     let mut request = request.into_request();
     let mut by_table = std::mem::take(&mut request.request_items);
     let writes = checked_writes(&call, &mut by_table).await?;
-    let item_writes: Vec<_> = writes.iter().map(|one| &one.write).collect();
-    let results = call.database.items.write_many(&item_writes, call.deadline).await;
+    let admitted = call.admit(&first(&writes)?.write.table, Kind::Write, Scope::Table).await?;
+    let results = admitted.run(pin!(execute(&call, &writes))).await?;
 
     let mut done: BTreeMap<&str, Done<'_>> = BTreeMap::new();
     let mut left: BTreeMap<&str, Vec<&BatchWrite<'_>>> = BTreeMap::new();
-    let mut first_error = None;
     for (one, result) in writes.iter().zip(results) {
         match result {
             Ok(outcome) => {
@@ -63,22 +65,43 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
                 done.consumed.add_write(&outcome);
                 done.writes.push(&one.write);
             }
-            // A transaction that holds the item soon lets it go. The other writes go on all the same.
-            Err(error)
-                if error.code == ErrorCode::InternalServerError
-                    || error.code == ErrorCode::TransactionConflictException
-                    || error.is_throttled() =>
-            {
-                left.entry(one.given).or_default().push(one);
-                first_error = first_error.or(Some(error));
-            }
-            Err(error) => return Err(error),
+            Err(_) => left.entry(one.given).or_default().push(one),
         }
     }
-    match first_error {
-        Some(error) if done.is_empty() => Err(error),
-        _ => Ok(response(&call, done, &left, &request).await),
+    Ok(response(&call, done, &left, &request).await)
+}
+
+/// Executes the writes, and returns their results unless the whole call fails.
+async fn execute(
+    call: &Call<'_>,
+    writes: &[BatchWrite<'_>],
+) -> Result<Vec<Result<WriteOutcome, ApiError>>, ApiError> {
+    let item_writes: Vec<_> = writes.iter().map(|one| &one.write).collect();
+    let results = call.database.items.write_many(&item_writes, call.deadline).await;
+    match error_of_call(&results) {
+        Some(error) => Err(error.clone()),
+        None => Ok(results),
     }
+}
+
+/// Returns the error of the whole call. Without one, the writes that have failed are unprocessed.
+///
+/// Throttling, a conflict and a 503 tell the client that nothing was written. So they are returned only if that is certain.
+fn error_of_call<T>(results: &[Result<T, ApiError>]) -> Option<&ApiError> {
+    let errors = || results.iter().filter_map(|result| result.as_ref().err());
+    let is_unknown = |error: &&ApiError| error.code == ErrorCode::InternalServerError;
+    // A transaction that holds the item soon lets it go.
+    let may_pass = |error: &&ApiError| {
+        is_unknown(error)
+            || error.is_throttled()
+            || error.code == ErrorCode::ServiceUnavailable
+            || error.code == ErrorCode::TransactionConflictException
+    };
+    if let Some(lasting) = errors().find(|error| !may_pass(error)) {
+        return Some(lasting);
+    }
+    let error = errors().find(is_unknown).or_else(|| errors().next());
+    error.filter(|_| results.iter().all(Result::is_err))
 }
 
 /// Checks all writes in the service's order: first that the tables exist, then keys and what indexes refuse, then
@@ -142,4 +165,34 @@ async fn response(
     }
     collections.write(call, &mut body).await;
     body.end()
+}
+
+#[cfg(test)]
+mod tests {
+    use ErrorCode::{
+        InternalServerError as Unknown, ItemCollectionSizeLimitExceededException as TooLarge,
+        ServiceUnavailable as Unavailable, ThrottlingException as Throttled,
+    };
+
+    use super::*;
+
+    fn check(writes: &[Option<ErrorCode>], expected: Option<ErrorCode>) {
+        let result = |code: &Option<_>| code.map_or(Ok(()), |code| Err(ApiError::new(code, "")));
+        let results = Vec::from_iter(writes.iter().map(result));
+        assert_eq!(error_of_call(&results).map(|error| error.code), expected, "{writes:?}");
+    }
+
+    #[test]
+    fn a_call_is_refused_only_if_none_of_its_writes_can_have_taken_effect() {
+        for refusal in [Some(Unavailable), Some(Throttled)] {
+            check(&[None, refusal], None);
+            check(&[refusal, Some(Unknown)], Some(Unknown));
+            check(&[refusal, refusal], refusal);
+        }
+    }
+
+    #[test]
+    fn an_error_that_no_retry_mends_is_not_hidden() {
+        check(&[None, Some(Throttled), Some(TooLarge)], Some(TooLarge));
+    }
 }

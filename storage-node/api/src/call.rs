@@ -95,10 +95,6 @@ impl<'a> Gate<'a> {
         self.call.body
     }
 
-    pub(super) fn memory(&self) -> &'a Reservation {
-        self.call.memory
-    }
-
     pub(super) fn region(&self) -> &str {
         self.call.database.cluster.region()
     }

@@ -1,5 +1,7 @@
 //! ExecuteStatement: one PartiQL statement.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use stator_catalog::message::WriteOutcome;
 use stator_front::throttled;
@@ -9,6 +11,7 @@ use stator_model::operations::ExecuteStatementRequest;
 use stator_model::partiql::{NextToken, Select, Statement, statement_digest};
 use stator_table::codec_json::attributes_to_json;
 
+use super::admission::{Kind, Scope};
 use super::call::Gate;
 use super::consumed::Consumed;
 use super::partiql::{
@@ -25,7 +28,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         request.return_consumed_capacity,
         request.return_values_on_condition_check_failure,
     );
-    let (call, authorized) = gate.authorize_part(&statement, Some(whole))?;
+    let (mut call, authorized) = gate.authorize_part(&statement, Some(whole))?;
     let table = table_with(&call, statement.table(), statement.index()).await?;
     match &statement {
         Statement::Select(read) => {
@@ -33,7 +36,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
             let token = request.next_token.as_deref();
             let token = token.map(|token| NextToken::decode(token, digest)).transpose()?;
             let (consistent, limit) = (request.consistent_read, request.limit);
-            let selected = select(&call, &table, read, consistent, limit, token).await?;
+            let admitted = call.admit(&table, Kind::Query, Scope::Table).await?;
+            let selected =
+                admitted.run(pin!(select(&call, &table, read, consistent, limit, token))).await?;
             let units = selected.consumed.total();
             let answer = selected_response(selected, read, digest, &request)?;
             call.memory.keep(answer.len()).await.map_err(throttled)?;
@@ -44,7 +49,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
             let on_failure = request.return_values_on_condition_check_failure;
             let plan = plan_write(authorized, &table)?;
-            let outcome = run_write(&call, &table, plan, on_failure).await?;
+            let admitted = call.admit(&table, Kind::Write, Scope::Item(&plan.key)).await?;
+            let outcome = admitted.run(pin!(run_write(&call, &table, plan, on_failure))).await?;
             call.count_usage(statement.table(), Usage::Write, Consumed::of_write(&outcome).total());
             written_response(&outcome, &statement, &request)
         }

@@ -163,7 +163,7 @@ async fn write(
         TransactAction { write: item_write(table, plan, on_failure), check_only }
     });
     let transaction = TransactWrite { actions: actions.collect(), token: token(request) };
-    let written = call.database.transactions.transact_write(&transaction, call.deadline).await;
+    let written = transaction::write(call, &transaction).await;
     let written = written.map_err(|error| of_inserts(error, &inserts))?;
     let mut body = Body::begin(64);
     body.member("Responses").extend_from_slice(b"[]");

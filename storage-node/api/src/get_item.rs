@@ -1,5 +1,7 @@
 //! GetItem.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use stator_model::capacity::read_units;
 use stator_model::error::{ApiError, Usage};
@@ -9,20 +11,26 @@ use stator_model::operations::GetItemRequest;
 use stator_table::StoredItem;
 use stator_table::codec::CodecError;
 
+use super::admission::{Kind, Scope};
 use super::call::Gate;
 use super::request::active_table;
 use super::respond::Body;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
-    let (call, request) = gate.authorize_items(GetItemRequest::parse(gate.body())?)?;
+    let (mut call, request) = gate.authorize_items(GetItemRequest::parse(gate.body())?)?;
     let (request, projection) = request.validate()?;
     let table = active_table(&call, &request.table_name).await?;
     let key = table.key_schema.take_key(request.key)?;
     if let Some(projection) = &projection {
         projection.check_key_attributes_scalar(&table.key_schema)?;
     }
+    let (kind, scope) = match request.consistent_read {
+        true => (Kind::ConsistentRead, Scope::Partition(key.partition_hash())),
+        false => (Kind::Read, Scope::Table),
+    };
+    let (admitted, items) = (call.admit(&table, kind, scope).await?, &call.database.items);
     let stored =
-        call.database.items.get(&table, &key, request.consistent_read, call.deadline).await?;
+        admitted.run(pin!(items.get(&table, &key, request.consistent_read, call.deadline))).await?;
     let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
     // JSON adds quotes, names of types and escapes: about a quarter for typical items.
     let mut body = Body::begin(size + size / 4 + 64);

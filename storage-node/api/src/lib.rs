@@ -7,6 +7,7 @@
 pub mod admin;
 pub mod service;
 
+mod admission;
 mod call;
 mod consumed;
 mod guard;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use stator_core::stage::{Stage, note_stage};
 use stator_front::throttled;
 use stator_kit::memory::Reservation;
 use stator_model::error::ApiError;
@@ -37,16 +38,15 @@ impl Call<'_> {
 ///
 /// # Errors
 /// ThrottlingException.
-pub(super) async fn grow_reservation(
-    memory: &Reservation,
-    bytes: usize,
-) -> Result<Duration, ApiError> {
+async fn grow_reservation(memory: &Reservation, bytes: usize) -> Result<Duration, ApiError> {
     let total = memory.bytes().saturating_add(bytes);
     if memory.try_reserve(total) {
         return Ok(Duration::ZERO);
     }
     let started = Instant::now();
+    note_stage(Stage::Memory);
     memory.reserve(total).await.map_err(throttled)?;
+    note_stage(Stage::Replica);
     Ok(started.elapsed())
 }
 

@@ -1,6 +1,7 @@
 //! Query.
 
 use std::ops::Bound;
+use std::pin::pin;
 
 use bytes::Bytes;
 use stator_catalog::Table;
@@ -11,6 +12,7 @@ use stator_model::value::Item;
 use stator_table::IndexDefinition;
 use stator_table::keys::{KeyRange, item_key, partition_key_prefix, query_range};
 
+use super::admission::{Kind, Scope};
 use super::call::{Call, Gate};
 use super::page::{page_query, response};
 use super::read_source;
@@ -20,7 +22,7 @@ const OUTSIDE: &str = "The provided starting key is outside query boundaries bas
                        conditions";
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
-    let (call, query) = authorize(gate)?;
+    let (mut call, query) = authorize(gate)?;
     let ValidatedQuery { key_condition, scan_index_forward: is_forward, page, .. } = query;
     let ValidatedPage { table_name, options, filter, projection, texts, .. } = page;
     let index_name = options.index_name.as_deref();
@@ -49,7 +51,10 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     )?;
     let range = range_after(hash, range, start, is_forward)?;
     let query = page_query(&options, filter, projection, texts, !is_forward);
-    let mut page = call.database.items.query(source, hash, range, &query, call.deadline).await?;
+    let scope = if query.consistent { Scope::Partition(hash) } else { Scope::Table };
+    let (admitted, items) = (call.admit(&table, Kind::Query, scope).await?, &call.database.items);
+    let mut page =
+        admitted.run(pin!(items.query(source, hash, range, &query, call.deadline))).await?;
     if index.is_none() && table.key_schema.sort_key.is_none() {
         // There is at most one item, so no next page could begin after it.
         page.last_key = None;

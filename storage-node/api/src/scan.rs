@@ -1,10 +1,13 @@
 //! Scan.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use stator_model::error::ApiError;
 use stator_model::limits::PAGE_SIZE_BYTES_MAX;
 use stator_model::operations::{ScanRequest, ValidatedPage, ValidatedScan};
 
+use super::admission::{Kind, Scope};
 use super::call::Gate;
 use super::page::{page_query, response};
 use super::read_source::{self, Reading};
@@ -39,9 +42,15 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         projection.as_ref(),
     )?;
     let query = page_query(&options, filter, projection, texts, false);
-    // The page grows while it waits for one partition after the other, and is then copied into the answer.
-    call.reserve_more(2 * PAGE_SIZE_BYTES_MAX).await?;
-    let page = call.database.items.scan(source, hashes, start, &query, call.deadline).await?;
+    let admitted = call.admit(&table, Kind::Scan, Scope::Table).await?;
+    let page = {
+        let work = pin!(async {
+            // The page grows while it waits for one partition after the other, and is then copied into the answer.
+            call.reserve_more(2 * PAGE_SIZE_BYTES_MAX).await?;
+            call.database.items.scan(source, hashes, start, &query, call.deadline).await
+        });
+        admitted.run(work).await?
+    };
     let answer = response(&call, &page, index, &options, &table_name);
     call.database.throughput.count_returned(&table.row.name, "Scan", page.count, &answer);
     Ok(answer)

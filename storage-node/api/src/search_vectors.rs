@@ -1,8 +1,10 @@
 //! SearchVectors.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_catalog::Table;
 use stator_core::routing::{REQUEST_TIMEOUT, RouteError};
 use stator_model::error::ApiError;
 use stator_model::json::{item_to_json, write_list};
@@ -12,6 +14,7 @@ use stator_model::value::item_size_bytes;
 use stator_vectors::{SEARCH_TIMEOUT, Search};
 use tokio::time::Instant;
 
+use super::admission::{Kind, Scope};
 use super::call::{Call, Gate};
 use super::request::active_table;
 use super::respond::Body;
@@ -20,7 +23,7 @@ use super::respond::Body;
 const READ_AT_ONCE: usize = 10;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
-    let (call, request) = gate.authorize_items(SearchVectorsRequest::parse(gate.body())?)?;
+    let (mut call, request) = gate.authorize_items(SearchVectorsRequest::parse(gate.body())?)?;
     let (asked, cluster) = (request.validate()?, &call.database.cluster);
     let mut table = active_table(&call, &asked.request.table_name).await?;
     let mut search = Search::new(&table, &asked, gate.body());
@@ -31,15 +34,30 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         search = Search::new(&table, &asked, gate.body());
     }
     call.database.indexes.indexes_follow(&table).await;
-    let until = Instant::now() + SEARCH_TIMEOUT;
+    let search = search?;
+    let admitted = call.admit(&table, Kind::Search, Scope::Table).await?;
+    admitted
+        .run(pin!(follow_partitions(&call, &asked, gate.body(), Arc::clone(&table), search)))
+        .await
+}
+
+/// Answers a search, and begins it again whenever a partition has ended meanwhile.
+async fn follow_partitions(
+    call: &Call<'_>,
+    asked: &ValidatedSearch,
+    body: &Bytes,
+    mut table: Arc<Table>,
+    mut search: Arc<Search>,
+) -> Result<Bytes, ApiError> {
+    let (cluster, until) = (&call.database.cluster, Instant::now() + SEARCH_TIMEOUT);
     loop {
-        match answer(&call, &asked, &search?, until).await {
+        match answer(call, asked, &search, until).await {
             Err(RouteError::Stale) => {
                 table = cluster.renewed(&table, until.min(Instant::now() + REQUEST_TIMEOUT)).await?
             }
             outcome => return Ok(outcome?),
         }
-        search = Search::new(&table, &asked, gate.body());
+        search = Search::new(&table, asked, body)?;
     }
 }
 

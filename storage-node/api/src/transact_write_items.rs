@@ -37,7 +37,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let actions =
         parts.map(|((item, expressions), (table, key))| action(item, expressions, table, key));
     let transaction = TransactWrite { actions: actions.collect(), token };
-    let written = call.database.transactions.transact_write(&transaction, call.deadline).await?;
+    let written = transaction::write(&call, &transaction).await?;
     let mut body = Body::begin(64);
     transact_capacity::written(&names, &written).report(
         &call,

@@ -1,16 +1,20 @@
 //! What TransactGetItems, TransactWriteItems and ExecuteTransaction share.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::Table;
+use stator_catalog::message::transactions::TransactWritten;
 use stator_model::error::{ApiError, CancellationReason};
 use stator_model::key::{KeyAttribute, KeySchema, PrimaryKey};
 use stator_model::limits::ITEM_SIZE_BYTES_MAX;
 use stator_model::operations::{ReturnConsumedCapacity, TransactGetItemsRequest};
 use stator_model::value::{AttributeValue, Item};
 use stator_table::StoredItem;
+use stator_transactions::TransactWrite;
 
+use super::admission::{Kind, Scope, first};
 use super::call::Call;
 use super::request::{NamedItems, active_table};
 use super::respond::Body;
@@ -124,6 +128,19 @@ pub(super) async fn tables(call: &Call<'_>, names: &[&str]) -> Result<Vec<Arc<Ta
     Ok(tables)
 }
 
+/// Admits and executes a transaction that writes.
+///
+/// # Errors
+/// A cancellation, ThrottlingException, or a 500 at the deadline: whether it was executed is then unknown.
+pub(super) async fn write(
+    call: &Call<'_>,
+    transaction: &TransactWrite,
+) -> Result<TransactWritten, ApiError> {
+    let (mut call, table) = (call.clone(), &first(&transaction.actions)?.write.table);
+    let admitted = call.admit(table, Kind::TransactWrite, Scope::Table).await?;
+    admitted.run(pin!(call.database.transactions.transact_write(transaction, call.deadline))).await
+}
+
 /// Reads items as they were at one moment and answers them in their order, `{}` for a missing one. `write_item` writes an
 /// item that was found, with what the request says about it in `shapes`.
 ///
@@ -137,9 +154,14 @@ pub(super) async fn read<S>(
     shapes: &[S],
     write_item: fn(&StoredItem, &S, &mut Vec<u8>) -> Result<(), ApiError>,
 ) -> Result<Bytes, ApiError> {
-    // The limit of 4 MB is checked only when all items have been read.
-    let deadline = call.deadline_after_reserving(keys.len() * ITEM_SIZE_BYTES_MAX).await?;
-    let items = call.database.transactions.transact_get(keys, deadline).await?;
+    let call = &mut call.clone();
+    let admitted = call.admit(&first(keys)?.0, Kind::TransactRead, Scope::Table).await?;
+    let work = pin!(async {
+        // The limit of 4 MB is checked only when all items have been read.
+        let deadline = call.deadline_after_reserving(keys.len() * ITEM_SIZE_BYTES_MAX).await?;
+        call.database.transactions.transact_get(keys, deadline).await
+    });
+    let items = admitted.run(work).await?;
     let sizes = || items.iter().map(|item| item.as_ref().map_or(0, |stored| stored.size_bytes));
     TransactGetItemsRequest::check_returned_sizes(sizes())?;
     let total: usize = sizes().sum();

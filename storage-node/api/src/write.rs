@@ -1,6 +1,7 @@
 //! The path of PutItem, UpdateItem and DeleteItem from the validated request to the answer, and what other operations
 //! that write items share with them.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use stator_model::operations::{
 };
 use stator_table::{WriteAction, WriteOperation};
 
+use super::admission::{Kind, Scope};
 use super::call::Call;
 use super::consumed::Consumed;
 use super::item_collection;
@@ -35,9 +37,6 @@ pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Byt
         ItemAction::Delete { .. } => WriteAction::Delete,
     };
     let options = write.options;
-    if matches!(options.return_values, ReturnValues::AllOld | ReturnValues::AllNew) {
-        call.reserve_more(ITEM_COST_BYTES).await?;
-    }
     let terms = WriteTerms {
         condition: write.condition,
         texts: WriteTexts {
@@ -50,7 +49,7 @@ pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Byt
         on_failure: options.return_values_on_condition_check_failure,
     };
     let item_write = terms.write(table, key, action);
-    let outcome = call.database.items.write(&item_write, call.deadline).await?;
+    let outcome = execute(&mut call, &item_write).await?;
     let consumed = Consumed::of_write(&outcome);
     call.count_usage(&write.table_name, Usage::Write, consumed.total());
     let attributes = returned(&outcome);
@@ -64,6 +63,19 @@ pub(super) async fn run(mut call: Call<'_>, write: ValidatedWrite) -> Result<Byt
         body.member("ItemCollectionMetrics").extend(metrics);
     }
     Ok(body.end())
+}
+
+/// Admits a write of one item, reserves memory for the item that it returns, and executes it.
+async fn execute(call: &mut Call<'_>, write: &ItemWrite) -> Result<WriteOutcome, ApiError> {
+    let admitted = call.admit(&write.table, Kind::Write, Scope::Item(&write.key)).await?;
+    let work = pin!(async {
+        let returned = write.operation.return_values;
+        if matches!(returned, ReturnValuesMessage::AllOld | ReturnValuesMessage::AllNew) {
+            call.reserve_more(ITEM_COST_BYTES).await?;
+        }
+        call.database.items.write(write, call.deadline).await
+    });
+    admitted.run(work).await
 }
 
 /// Checks a write against the schema of its table, and finds the key. The three operations have different orders.

@@ -138,7 +138,8 @@ impl Database {
         let (core, limits, mut rooms) = (&cluster, upkeep.partitions, Started::default());
 
         let identities = rooms.add(Identities::new(core));
-        let throughput = rooms.add(Throughput::new(core, options.throttling, limits));
+        let throughput =
+            rooms.add(Throughput::new(core, options.throttling, limits, metrics.admission));
         let usage = rooms.add(UsageMeter::new(core));
         let is_enforced = options.throttling == Throttling::Full;
         let collections = CollectionLimit { bytes: upkeep.item_collection_bytes, is_enforced };
@@ -190,6 +191,7 @@ impl Database {
         );
         let status = rooms.add(Arc::new(Status {
             cluster: Arc::clone(core),
+            throughput: Arc::clone(&throughput),
             archive: Arc::clone(&archive),
             indexes: Arc::clone(&indexes),
             backups: Arc::clone(&backups),

@@ -28,6 +28,7 @@ use stator_reshape::metrics::ReshapeMetrics;
 use stator_status::metrics::Surveyed;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_throttle::Throttling;
+use stator_throughput::admission::AdmissionMetrics;
 use stator_vectors::VectorMetrics;
 use stator_volume::checked_clock::CheckedClock;
 use stator_volume::clock_file::ClockFile;
@@ -94,6 +95,7 @@ pub struct DatabaseOptions {
 #[derive(Clone, Default)]
 pub struct DatabaseMetrics {
     pub(super) tables: TableMetrics,
+    pub(super) admission: AdmissionMetrics,
     pub(super) archive: ArchiveMetrics,
     pub(super) indexes: IndexMetrics,
     pub(super) vectors: VectorMetrics,
@@ -112,6 +114,7 @@ impl DatabaseMetrics {
         registry.register_collector(Box::new(surveyed.clone()));
         Self {
             tables: TableMetrics::register(registry),
+            admission: AdmissionMetrics::register(registry),
             archive: ArchiveMetrics::register(registry),
             indexes: IndexMetrics::register(registry),
             vectors: VectorMetrics::register(registry),

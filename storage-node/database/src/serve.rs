@@ -1,15 +1,17 @@
 //! Answers the messages of other nodes: each kind goes to the room that does the work.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::message::archive::{ArchiveAnswer, ArchiveRequest};
 use stator_catalog::message::figures::{FiguresAnswer, FiguresRequest};
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, Route, decode, encode};
 use stator_core::routing::deadline_in;
 use stator_encryption::sweep::Sweep;
 use stator_kit::task::boxed;
 use stator_replication::rpc::RpcError;
+use stator_throughput::admission::Kind;
 
 use super::Database;
 
@@ -22,12 +24,21 @@ impl Database {
     pub async fn handle(self: Arc<Self>, payload: Bytes) -> Result<Bytes, RpcError> {
         let request: DataRequest =
             decode(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
-        let answer = match request {
-            // The most frequent message does without the large future of all others.
-            DataRequest::Write(ask) => {
-                self.items.write_for_router(ask).await.map(DataAnswer::Written)
+        let lane = lane_of(&request);
+        let work = pin!(async {
+            match request {
+                // The most frequent message does without the large future of all others.
+                DataRequest::Write(ask) => {
+                    self.items.write_for_router(ask).await.map(DataAnswer::Written)
+                }
+                other => Box::pin(self.dispatch(other)).await,
             }
-            other => Box::pin(self.dispatch(other)).await,
+        });
+        let answer = match lane {
+            Some((route, kind)) => {
+                self.throughput.admission.pace(route.storage_id, kind, work).await
+            }
+            None => work.await,
         };
         Ok(encode(&answer.unwrap_or_else(DataAnswer::Refused)))
     }
@@ -196,5 +207,15 @@ impl Database {
                     .map(ArchiveAnswer::Clock)
             }
         }
+    }
+}
+
+/// Returns the table and the kind of a client's request that another node has passed on, if it can take much processor time.
+fn lane_of(request: &DataRequest) -> Option<(Route, Kind)> {
+    match request {
+        DataRequest::Write(ask) => Some((ask.route, Kind::Write)),
+        DataRequest::Writes(asks) => Some((asks.first()?.route, Kind::Write)),
+        DataRequest::Page(ask) => Some((ask.route, Kind::Query)),
+        _ => None,
     }
 }

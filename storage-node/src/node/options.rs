@@ -84,6 +84,8 @@ pub struct NodeOptions {
     pub read_leases: bool,
     /// The budget for requests in flight. Without it, the budget follows the memory limit of the process.
     pub request_memory_bytes: Option<usize>,
+    /// The most connections to the DynamoDB port.
+    pub connections_max: u32,
     /// The memory and threads of the storage engine.
     pub engine: EngineArgs,
     /// The limits to which tables are held.

@@ -128,6 +128,7 @@ impl Ports<'_> {
         let api = Arc::new(self.api(others, metrics).at(port));
         let http = ServerOptions {
             metrics: http_metrics,
+            connections_max: self.options.connections_max as usize,
             share: Share::NodeApi,
             ..self.server_options("api")
         };

@@ -76,6 +76,7 @@ impl Member {
             ops_listen: Some(loopback(0)),
             cache_metrics: Vec::new(),
             request_memory_bytes: None,
+            connections_max: stator_storage_node::config::CONNECTIONS_MAX,
             engine: Default::default(),
             read_leases: true,
             throttling: Throttling::Off,

@@ -51,6 +51,7 @@ pub(crate) fn dev_of_release(data_dir: PathBuf, newest: FormatLevel) -> NodeOpti
         ops_listen: None,
         cache_metrics: Vec::new(),
         request_memory_bytes: None,
+        connections_max: stator_storage_node::config::CONNECTIONS_MAX,
         engine: Default::default(),
         read_leases: true,
         throttling: Throttling::Off,

@@ -48,6 +48,7 @@ pub(super) async fn start() -> Node {
         ops_listen: Some(([127, 0, 0, 1], 0).into()),
         cache_metrics: Vec::new(),
         request_memory_bytes: None,
+        connections_max: stator_storage_node::config::CONNECTIONS_MAX,
         engine: Default::default(),
         read_leases: true,
         throttling: Throttling::Off,

@@ -19,6 +19,7 @@ mod larger;
 mod log_size;
 mod membership;
 mod memory;
+mod overload;
 mod reliability;
 mod sequences;
 mod transactions;

@@ -27,6 +27,7 @@ use stator_membership::Membership;
 use stator_replication::{GroupId, NodeId};
 use stator_rollback::Rollbacks;
 use stator_scrub::Scrubber;
+use stator_throughput::Throughput;
 
 use self::metrics::Surveyed;
 pub use self::space::Space;
@@ -38,6 +39,8 @@ const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
 pub struct Status {
     /// Has this node's identity, catalog, groups and disks.
     pub cluster: Arc<Cluster>,
+    /// Reports the requests that go badly.
+    pub throughput: Arc<Throughput>,
     /// Reports the state of the backup store.
     pub archive: Arc<Archive>,
     /// Reports the progress of backfills.
@@ -136,6 +139,7 @@ impl Status {
             timestamps_ahead_seconds: self.health.timestamps_ahead_seconds(),
             strangers: self.strangers(),
             has_unusable_credentials: self.credentials_warning().is_some(),
+            troubled_requests: self.throughput.admission.troubled_requests(),
             replicas: replicas_of(
                 self.cluster.node_id(),
                 &self.cluster.voters_of_groups(),

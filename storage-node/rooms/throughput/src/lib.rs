@@ -2,8 +2,9 @@
 //!
 //! The leader of a partition admits and charges its writes, with all indexes that they change: an index without capacity
 //! holds back the writes of its table. The node that the client asked admits and charges reads. [`stator_throttle`] holds
-//! the rules.
+//! the rules. Before all that, [`admission`] holds requests back that the cluster itself has no capacity for.
 
+pub mod admission;
 pub mod hot_keys;
 mod shares;
 pub mod traffic;
@@ -23,6 +24,7 @@ use stator_table::IndexUnits;
 use stator_throttle::{Consumer, Limits, Throttle, Throttling};
 use tokio::time::Instant;
 
+use self::admission::{AdmissionMetrics, NodeAdmission};
 use self::hot_keys::HotKeys;
 use self::traffic::Traffic;
 
@@ -34,6 +36,8 @@ pub struct Throughput {
     opened_at: Instant,
     /// The size and traffic of this node's partitions, from which splits and moves follow.
     pub traffic: Traffic,
+    /// Decides which requests of clients start, wait or are refused because of overload.
+    pub admission: NodeAdmission,
     /// The counts for contributor insights.
     pub hot_keys: HotKeys,
 }
@@ -48,6 +52,7 @@ impl Room for Throughput {
     fn catalog_changed(&self) {
         self.throttle.set_nodes(self.cluster.node_count());
         self.hot_keys.forget_disabled();
+        self.admission.catalog_changed();
     }
 }
 
@@ -57,6 +62,7 @@ impl Throughput {
         cluster: &Arc<Cluster>,
         throttling: Throttling,
         limits: PartitionLimits,
+        metrics: AdmissionMetrics,
     ) -> Arc<Self> {
         let throttle = Throttle::new(throttling, 1);
         throttle.set_nodes(cluster.node_count());
@@ -65,6 +71,7 @@ impl Throughput {
             throttle,
             opened_at: Instant::now(),
             traffic: Traffic::new(limits),
+            admission: NodeAdmission::new(cluster, metrics),
             hot_keys: HotKeys::new(cluster),
         })
     }

@@ -1,0 +1,292 @@
+//! The node's admission control for requests on items (ADR 0066).
+//!
+//! The node that a client calls admits the request, before anything is routed. So a refusal never follows an effect. That node sees the
+//! whole latency, whether the queue is at a processor, a latch, a log or another node. A leader only paces what other nodes send it.
+//! Raft, the decisions of transactions and all background work never come here.
+
+mod troubles;
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use stator_admin_api::{Stage, TroubledRequests};
+pub use stator_admission::AdmissionMetrics;
+use stator_admission::{Admission, Limits, Outcome, Pacer, Refusal, Request, Ticket, id_of};
+use stator_catalog::Table;
+use stator_catalog::bounds::holders_of;
+use stator_core::Cluster;
+use stator_core::routing::REQUEST_TIMEOUT;
+use stator_core::stage::{current_stage, tracked};
+use stator_model::error::{ApiError, ErrorCode, ThrottlingReason, Usage};
+use stator_model::key::{PrimaryKey, partition_hash};
+use stator_table::keys::StorageId;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use self::troubles::{BadOutcome, StageTimes, Troubles};
+
+/// The connection limit already bounds the requests, because each has a connection of its own.
+const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
+/// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
+const SLOW: Duration = Duration::from_millis(500);
+const SLOW_ROUND_TRIPS: u32 = 4;
+/// A client that leaves sooner has its own reasons, such as a hedged request.
+const ABANDONED_AFTER: Duration = Duration::from_millis(200);
+
+/// Requests of similar cost. Each kind of each table is a lane, so writes that overload a table do not throttle its reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    /// An eventually consistent GetItem.
+    Read,
+    /// A strongly consistent GetItem.
+    ConsistentRead,
+    /// Query, BatchGetItem, or a PartiQL read.
+    Query,
+    /// Scan.
+    Scan,
+    /// SearchVectors.
+    Search,
+    /// Writes of single items, also in batches.
+    Write,
+    /// A transaction that reads.
+    TransactRead,
+    /// A transaction that writes.
+    TransactWrite,
+}
+
+/// What a request competes for. Each replica group of a table has its own lanes, because its leader can be overloaded alone.
+#[derive(Clone, Copy, Debug)]
+pub enum Scope<'a> {
+    /// Any replica, or several leaders.
+    Table,
+    /// The leader of the partition with this hash.
+    Partition(u64),
+    /// This item's latch, and the leader of its partition.
+    Item(&'a PrimaryKey),
+}
+
+/// The lanes of this node, and what has gone badly in them.
+pub struct NodeAdmission {
+    cluster: Arc<Cluster>,
+    admission: Admission,
+    /// A change of the catalog removes those that are not in use.
+    pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
+    troubles: Mutex<Troubles>,
+}
+
+/// A request that may start. Dropping it before the end of [`Admitted::run`] means that the client has gone.
+#[must_use]
+pub struct Admitted<'a> {
+    ticket: Ticket,
+    watch: Watch<'a>,
+}
+
+/// Measures the stages of a request. When it is dropped, it reports the request if that has gone badly.
+struct Watch<'a> {
+    node: &'a NodeAdmission,
+    table: &'a Table,
+    kind: Kind,
+    arrived: Instant,
+    stage: Stage,
+    stage_began: Instant,
+    times: StageTimes,
+    has_hot_key: bool,
+    end: Result<Outcome, Refusal>,
+}
+
+impl NodeAdmission {
+    /// Returns an admission control without requests.
+    pub(crate) fn new(cluster: &Arc<Cluster>, metrics: AdmissionMetrics) -> Self {
+        let admission = Admission::new(LIMITS, metrics);
+        Self {
+            cluster: Arc::clone(cluster),
+            admission,
+            pacers: RwLock::default(),
+            troubles: Mutex::default(),
+        }
+    }
+
+    /// Runs another node's request in the turns of its lane. `table` may also be the id of one of its indexes.
+    pub async fn pace<F: Future>(
+        &self,
+        table: StorageId,
+        kind: Kind,
+        work: Pin<&mut F>,
+    ) -> F::Output {
+        self.pacer(table, kind).run(work, drop).await
+    }
+
+    /// Returns the tables whose requests keep going badly, the worst first.
+    pub fn troubled_requests(&self) -> Vec<TroubledRequests> {
+        self.troubles.lock().report(Instant::now())
+    }
+
+    pub(crate) fn catalog_changed(&self) {
+        self.pacers.write().retain(|_, pacer| Arc::strong_count(pacer) > 1);
+    }
+
+    fn pacer(&self, table: StorageId, kind: Kind) -> Arc<Pacer> {
+        let lane = (table.owner(), kind);
+        if let Some(pacer) = self.pacers.read().get(&lane) {
+            return Arc::clone(pacer);
+        }
+        let new = || Arc::new(Pacer::new(Handle::current().metrics().num_workers()));
+        Arc::clone(self.pacers.write().entry(lane).or_insert_with(new))
+    }
+
+    /// Waits until a client's request on `table` may start. `caller` is the verified sender.
+    ///
+    /// # Errors
+    /// ThrottlingException, with its reason.
+    pub async fn admit<'a>(
+        &'a self,
+        table: &'a Table,
+        kind: Kind,
+        scope: Scope<'_>,
+        caller: &str,
+    ) -> Result<Admitted<'a>, ApiError> {
+        let (hash, key) = match scope {
+            Scope::Table => (None, None),
+            Scope::Partition(hash) => (Some(hash), None),
+            Scope::Item(key) => {
+                let hash = key.partition_hash();
+                (Some(hash), Some(id_of((hash, key.sort_key().map(partition_hash)))))
+            }
+        };
+        let partition =
+            hash.and_then(|hash| holders_of(&table.row.partitions, (hash, hash)).first());
+        let lane = id_of((table.storage_id().0, kind, partition.map(|it| it.group_id.0)));
+        let request = Request { lane, key, caller: id_of(caller) };
+        let mut watch = Watch::begin(self, table, kind);
+        match self.admission.admit(request, REQUEST_TIMEOUT).await {
+            Ok(ticket) => {
+                watch.has_hot_key = ticket.has_hot_key();
+                Ok(Admitted { ticket, watch })
+            }
+            Err(refusal) => {
+                (watch.has_hot_key, watch.end) = (refusal == Refusal::HotKey, Err(refusal));
+                let error = throttled(table, kind.usage(), refusal);
+                self.cluster.metrics.throttled(table, "", kind.usage(), &error);
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Kind {
+    fn usage(self) -> Usage {
+        if matches!(self, Self::Write | Self::TransactWrite) { Usage::Write } else { Usage::Read }
+    }
+}
+
+impl Admitted<'_> {
+    /// Returns how long the request has waited for admission.
+    pub fn waited(&self) -> Duration {
+        self.ticket.waited()
+    }
+
+    /// Runs the request in the turns of its lane. A task runs only one request at a time.
+    ///
+    /// # Errors
+    /// Those of `work`.
+    pub async fn run<T>(
+        mut self,
+        work: Pin<&mut impl Future<Output = Result<T, ApiError>>>,
+    ) -> Result<T, ApiError> {
+        let watch = &mut self.watch;
+        let pacer = watch.node.pacer(watch.table.storage_id(), watch.kind);
+        watch.enter(Stage::Processor, Duration::ZERO);
+        let paced = pacer.run(work, |busy| watch.enter(current_stage(), busy));
+        let result = tracked(paced).await;
+        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
+        self.watch.end = Ok(outcome);
+        self.ticket.end(outcome);
+        result
+    }
+}
+
+impl<'a> Watch<'a> {
+    fn begin(node: &'a NodeAdmission, table: &'a Table, kind: Kind) -> Self {
+        let arrived = Instant::now();
+        Self {
+            node,
+            table,
+            kind,
+            arrived,
+            stage: Stage::Admission,
+            stage_began: arrived,
+            times: StageTimes::default(),
+            has_hot_key: false,
+            end: Ok(Outcome::Abandoned),
+        }
+    }
+
+    /// Ends the current stage. The request has spent the last `busy` of that time on the processor.
+    fn enter(&mut self, next: Stage, busy: Duration) {
+        let now = Instant::now();
+        let stage = match self.stage {
+            Stage::Admission | Stage::Replica if self.has_hot_key => Stage::HotItem,
+            stage => stage,
+        };
+        self.times.add(stage, (now - self.stage_began).saturating_sub(busy));
+        self.times.add(Stage::Processor, busy);
+        (self.stage, self.stage_began) = (next, now);
+    }
+
+    fn trouble(&self, age: Duration) -> Option<BadOutcome> {
+        match self.end {
+            Err(_) => Some(BadOutcome::Refused),
+            Ok(Outcome::TimedOut) => Some(BadOutcome::Failed),
+            Ok(Outcome::Abandoned) => (age >= ABANDONED_AFTER).then_some(BadOutcome::Abandoned),
+            Ok(Outcome::Answered | Outcome::Rejected) => {
+                // A page or a search takes as long as its caller asks for.
+                let is_slow = age >= SLOW
+                    && !matches!(self.kind, Kind::Query | Kind::Scan | Kind::Search)
+                    && age >= SLOW + self.node.cluster.slowest_round_trip() * SLOW_ROUND_TRIPS;
+                is_slow.then_some(BadOutcome::Slow)
+            }
+        }
+    }
+}
+
+impl Drop for Watch<'_> {
+    fn drop(&mut self) {
+        if let Some(trouble) = self.trouble(self.arrived.elapsed()) {
+            self.enter(Stage::Other, Duration::ZERO);
+            let mut troubles = self.node.troubles.lock();
+            troubles.note(&self.table.row.name, trouble, &self.times, self.stage_began);
+        }
+    }
+}
+
+fn outcome_of(error: &ApiError) -> Outcome {
+    match error.code {
+        ErrorCode::InternalServerError => Outcome::TimedOut,
+        ErrorCode::ConditionalCheckFailedException
+        | ErrorCode::DuplicateItemException
+        | ErrorCode::TransactionCanceledException => Outcome::Answered,
+        _ => Outcome::Rejected,
+    }
+}
+
+/// Returns the error for a refusal. A hot item gets DynamoDB's reason for a hot partition. DynamoDB has none for a whole cluster.
+fn throttled(table: &Table, usage: Usage, refusal: Refusal) -> ApiError {
+    let (limit, message) = match refusal {
+        Refusal::HotKey => (
+            "KeyRangeThroughputExceeded",
+            "This item gets more writes than it can take. The request was not executed. Retry with backoff.",
+        ),
+        Refusal::Overloaded | Refusal::Full => (
+            "ClusterCapacityExceeded",
+            "This table gets more requests than the cluster can serve. The request was not executed. Retry with backoff.",
+        ),
+    };
+    let reason =
+        ThrottlingReason { reason: format!("Table{usage:?}{limit}"), resource: table.arn.clone() };
+    let mut error = ApiError::new(ErrorCode::ThrottlingException, message);
+    error.throttling_reasons.push(reason);
+    error
+}
