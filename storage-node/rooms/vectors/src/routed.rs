@@ -23,7 +23,7 @@ use stator_table::keys::{StorageId, position_of_key};
 use stator_table::{StoredItem, TableKey};
 use tokio::time::Instant;
 
-use crate::scan::{Best, Scan};
+use crate::scan::{Best, Scan, Slice};
 use crate::{Search, Vectors};
 
 /// A search that makes progress may take this long. Most SDKs wait longer.
@@ -167,8 +167,6 @@ impl Routed for RoutedSlice<'_> {
         let local = cluster.local_group(partition.group_id)?;
         // The answer must reach the router before its deadline.
         let latest = deadline - deadline.saturating_duration_since(Instant::now()) / 5;
-        let turn = vectors.turns.take(&search.table.row.name, latest).await;
-        let turn = turn.map_err(|error| Refusal::api(&error))?;
         let check = || {
             local.check_readable()?;
             check_whole(
@@ -178,27 +176,40 @@ impl Routed for RoutedSlice<'_> {
                 partition.epoch,
             )
         };
-        check()?;
         if let Bound::Included(key) | Bound::Excluded(key) = &range.0 {
             vectors.throughput.traffic.read(partition.partition_id, key);
         }
-        let scan = Scan {
-            search: Arc::clone(search),
-            route: route_to(search.index, partition),
-            range,
-            engine: Arc::clone(&cluster.engine),
-            key: cluster.serving_key(&search.table)?,
-            cache: Arc::clone(&vectors.cache),
-            until: Instant::now() + TIME_SLICE,
-        };
-        let after = self.after.clone();
-        let searched = blocking::spawn(move || {
-            let _turn = turn;
-            scan.run(after)
-        });
-        let searched = searched.await.map_err(|_| Refusal::NotExecuted)?;
-        // The partition may have left this replica meanwhile.
-        check().and(searched)
+        let mut paused = None;
+        loop {
+            let key = cluster.serving_key(&search.table)?;
+            let turn = vectors.turns.take(&search.table.row.name, latest).await;
+            let turn = turn.map_err(|error| Refusal::api(&error))?;
+            check()?;
+            let scan = Scan {
+                search: Arc::clone(search),
+                route: route_to(search.index, partition),
+                range: range.clone(),
+                engine: Arc::clone(&cluster.engine),
+                key,
+                cache: Arc::clone(&vectors.cache),
+                until: Instant::now() + TIME_SLICE,
+            };
+            let (after, scoring) = (self.after.clone(), paused.take());
+            let slice = blocking::spawn(move || {
+                let slice = match scoring {
+                    Some(scoring) => scan.score_candidates(scoring),
+                    None => scan.run(after),
+                };
+                turn.end();
+                slice
+            });
+            let slice = slice.await.map_err(|_| Refusal::NotExecuted)?;
+            // The partition may have left this replica meanwhile.
+            match check().and(slice)? {
+                Slice::Answer(searched) => return Ok(searched),
+                Slice::Paused(scoring) => paused = Some(scoring),
+            }
+        }
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

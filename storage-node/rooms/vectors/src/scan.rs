@@ -38,6 +38,27 @@ pub(crate) struct Scan {
     pub(crate) until: Instant,
 }
 
+/// What a time slice has achieved.
+pub(crate) enum Slice {
+    /// The answer for the router.
+    Answer(Searched),
+    /// The time has ended between two candidates. They have no order that the router could continue, so this replica goes on.
+    Paused(Scoring),
+}
+
+/// The exact scoring of the candidates that the codes have chosen.
+pub(crate) struct Scoring {
+    /// The remaining keys with the lower bounds of their costs, the lowest first.
+    listed: std::vec::IntoIter<(f64, Box<[u8]>)>,
+    /// The lowest bound of the entries that are not listed.
+    unlisted: f64,
+    /// Similar vectors have the same error, so one bound that is too high stands for many.
+    excess: f64,
+    best: Best,
+    /// The keys that the codes cover.
+    loaded: Loaded,
+}
+
 /// The best hits so far, best first.
 pub(crate) struct Best {
     pub(crate) hits: Vec<Hit>,
@@ -56,7 +77,7 @@ enum Load {
 
 impl Scan {
     /// Searches the range. Earlier slices have covered the keys up to `after`.
-    pub(crate) fn run(&self, after: Option<Bytes>) -> Result<Searched, Refusal> {
+    pub(crate) fn run(&self, after: Option<Bytes>) -> Result<Slice, Refusal> {
         let mut best = Best::new(self.search.top_k);
         let mut covered = after.map_or(Loaded::Nothing, Loaded::Until);
         let mut watched = self.cache.get(&self.id());
@@ -66,12 +87,50 @@ impl Scan {
         }
         if let Some(watched) = watched.as_ref().filter(|_| covered == Loaded::Nothing) {
             let segment = self.current(watched)?;
-            if self.score_candidates(&segment, &mut best)? {
-                covered = segment.loaded.clone();
-            } else {
-                self.cache.metrics.exact_scans.inc();
-            }
+            let Candidates { listed, unlisted } = segment.candidates(&self.search);
+            let listed = Vec::from_iter(listed.into_iter().map(|(lower, key)| (lower, key.into())));
+            let (listed, loaded) = (listed.into_iter(), segment.loaded.clone());
+            drop(segment);
+            return self.score_candidates(Scoring { listed, unlisted, excess: 0.0, best, loaded });
         }
+        self.scan_beyond(covered, watched, best).map(Slice::Answer)
+    }
+
+    /// Scores candidates exactly, until no other one can be among the best. Then it scans what the codes do not cover, or the whole
+    /// range if they leave too many candidates.
+    pub(crate) fn score_candidates(&self, mut scoring: Scoring) -> Result<Slice, Refusal> {
+        let mut scored = 0_usize;
+        let next_bound = loop {
+            let Some((lower, key)) = scoring.listed.next() else { break scoring.unlisted };
+            if lower - scoring.excess >= scoring.best.limit() {
+                break lower;
+            }
+            if let Some(cost) = self.read(&key)?.and_then(|point| self.search.cost(&point)) {
+                scoring.excess = scoring.excess.max(2.0 * (lower - cost));
+                scoring.best.add(cost, &key);
+            }
+            scored += 1;
+            if scored.is_multiple_of(STEP) && Instant::now() >= self.until {
+                return Ok(Slice::Paused(scoring));
+            }
+        };
+        let Scoring { excess, best, loaded, .. } = scoring;
+        let covered = if next_bound - excess >= best.limit() {
+            loaded
+        } else {
+            self.cache.metrics.exact_scans.inc();
+            Loaded::Nothing
+        };
+        self.scan_beyond(covered, self.cache.get(&self.id()), best).map(Slice::Answer)
+    }
+
+    /// Scores the entries after `covered` for the rest of the time slice, and loads them into the segment if it has room.
+    fn scan_beyond(
+        &self,
+        mut covered: Loaded,
+        mut watched: Option<Arc<Watched>>,
+        mut best: Best,
+    ) -> Result<Searched, Refusal> {
         while covered != Loaded::All {
             if let Some(loading) = &watched {
                 match self.load_beyond(&covered, loading, &mut best)? {
@@ -179,23 +238,6 @@ impl Scan {
         }
         segment.shrink_to(self.cache.allowance(&self.id(), segment.memory_bytes()).max(before));
         Ok(())
-    }
-
-    /// Scores candidates exactly, until no other one can be among the best. Returns `false` if the codes leave too many.
-    fn score_candidates(&self, segment: &Segment, best: &mut Best) -> Result<bool, Refusal> {
-        let Candidates { listed, unlisted } = segment.candidates(&self.search);
-        // Similar vectors have the same error, so one bound that is too high stands for many.
-        let mut excess = 0.0_f64;
-        for (lower, key) in listed {
-            if lower - excess >= best.limit() {
-                return Ok(true);
-            }
-            if let Some(cost) = self.read(key)?.and_then(|point| self.search.cost(&point)) {
-                excess = excess.max(2.0 * (lower - cost));
-                best.add(cost, key);
-            }
-        }
-        Ok(unlisted - excess >= best.limit())
     }
 
     fn score_step(

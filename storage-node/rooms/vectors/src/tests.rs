@@ -1,5 +1,6 @@
 //! Compares the searches of one replica with a naive search.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cache::Cache;
-use crate::scan::{Best, STEP, Scan};
+use crate::scan::{Best, STEP, Scan, Slice};
 use crate::{Search, VectorMetrics};
 
 const DIMENSIONS: usize = 20;
@@ -31,6 +32,8 @@ struct Replica {
     /// The HASH value of all writes and searches.
     tenant: &'static str,
     vectors: BTreeMap<u64, Vec<f32>>,
+    /// The most entries that one time slice has read.
+    slice_reads_max: Cell<u64>,
 }
 
 /// Returns a vector far from the origin, where codes without a centre would all be alike.
@@ -57,6 +60,7 @@ impl Replica {
             distance,
             tenant: "a",
             vectors: BTreeMap::new(),
+            slice_reads_max: Cell::new(0),
         };
         (0..count).for_each(|id| replica.write(id, Some(vector(id))));
         replica
@@ -106,7 +110,15 @@ impl Replica {
         let (mut best, mut next, before) =
             (Best::new(10), Some(None), self.cache.metrics.entries_read.get());
         while let Some(after) = next {
-            let searched = scan.run(after).unwrap();
+            let mut slice = self.one_slice(|| scan.run(after).unwrap());
+            let searched = loop {
+                match slice {
+                    Slice::Answer(searched) => break searched,
+                    Slice::Paused(scoring) => {
+                        slice = self.one_slice(|| scan.score_candidates(scoring).unwrap());
+                    }
+                }
+            };
             searched.hits.iter().for_each(|hit| best.add(hit.cost, &hit.key));
             next = searched.resume_after.map(Some);
         }
@@ -117,6 +129,15 @@ impl Replica {
             }
         });
         (ids.collect(), self.cache.metrics.entries_read.get() - before)
+    }
+
+    /// Runs a time slice, and notes how many entries it has read.
+    fn one_slice(&self, run: impl FnOnce() -> Slice) -> Slice {
+        let before = self.cache.metrics.entries_read.get();
+        let slice = run();
+        let read = self.cache.metrics.entries_read.get() - before;
+        self.slice_reads_max.set(self.slice_reads_max.get().max(read));
+        slice
     }
 
     fn naive(&self, query: &[f32], first_id: u64) -> Vec<u64> {
@@ -246,4 +267,15 @@ fn the_recall_holds_for_many_dense_skewed_and_drifting_vectors() {
         }
     }
     replica.check_stored_vectors();
+}
+
+#[test]
+fn the_scoring_of_candidates_honours_the_time_slice() {
+    let mut replica = Replica::new(Euclidean, 0, 1 << 20);
+    (0..2_000).for_each(|id| replica.write(id, Some(clustered(id))));
+    replica.search(&clustered(0), 0);
+    replica.slice_reads_max.set(0);
+    let (_, read) = replica.search(&clustered(0), 0);
+    assert!(read > 2_000 + STEP as u64, "the codes have left few candidates: {read} reads");
+    assert_eq!(replica.slice_reads_max.get(), STEP as u64);
 }

@@ -1,60 +1,40 @@
 //! Shares the processors between the searches of all tables.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-
-use parking_lot::Mutex;
+use stator_admission::{Admission, AdmissionMetrics, Limits, Outcome, Request, Ticket, id_of};
 use stator_model::error::{ApiError, ErrorCode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 const OVERLOADED: &str =
     "The node has too many searches of this table to start another in time. Retry with backoff.";
 
-/// Each table has its own queue before the shared one. So a search waits for one time slice of each busy table, not for its backlog.
-pub(crate) struct Turns {
-    processors: usize,
-    /// One permit for each processor, so that searches cannot take all blocking threads.
-    shared: Arc<Semaphore>,
-    /// The queues of the tables that are being searched.
-    by_table: Mutex<BTreeMap<String, Weak<Semaphore>>>,
-}
+/// One lane, in which the tables take turns. So a search waits for one time slice of each busy table, not for its backlog.
+pub(crate) struct Turns(Admission);
 
 /// The right to run one time slice.
-pub(crate) struct Turn {
-    _permits: [OwnedSemaphorePermit; 2],
-}
+pub(crate) struct Turn(Ticket);
 
 impl Turns {
+    /// One slice runs on each processor, so that searches cannot take all blocking threads.
     pub(crate) fn new(processors: usize) -> Self {
-        Self {
-            processors,
-            shared: Arc::new(Semaphore::new(processors)),
-            by_table: Mutex::default(),
-        }
+        // Each search has a connection, and waits with a bounded number of slices.
+        let limits = Limits { requests_max: usize::MAX, running_max: Some(processors) };
+        Self(Admission::new(limits, AdmissionMetrics::default()))
     }
 
     /// Waits for a turn.
     ///
     /// # Errors
-    /// ThrottlingException if there is none by `until`.
+    /// ThrottlingException if there is none by `until`, or if the searches overload the node.
     pub(crate) async fn take(&self, table: &str, until: Instant) -> Result<Turn, ApiError> {
-        let permits = async {
-            let own = self.queue_of(table).acquire_owned().await.ok()?;
-            Some(Turn { _permits: [own, Arc::clone(&self.shared).acquire_owned().await.ok()?] })
-        };
-        let turn = timeout_at(until, permits).await.ok().flatten();
-        turn.ok_or_else(|| ApiError::new(ErrorCode::ThrottlingException, OVERLOADED))
+        let request = Request { lane: 0, key: None, caller: id_of(table) };
+        let ticket = self.0.admit(request, until - Instant::now()).await;
+        ticket.map(Turn).map_err(|_| ApiError::new(ErrorCode::ThrottlingException, OVERLOADED))
     }
+}
 
-    fn queue_of(&self, table: &str) -> Arc<Semaphore> {
-        let mut all = self.by_table.lock();
-        all.get(table).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let queue = Arc::new(Semaphore::new(self.processors));
-            all.retain(|_, other| other.strong_count() > 0);
-            all.insert(table.to_owned(), Arc::downgrade(&queue));
-            queue
-        })
+impl Turn {
+    pub(crate) fn end(self) {
+        self.0.end(Outcome::Answered);
     }
 }
 
