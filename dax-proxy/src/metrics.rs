@@ -11,6 +11,7 @@ use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
+use stator_admission::AdmissionMetrics;
 use stator_model::Operation;
 use tokio::time::Instant;
 
@@ -124,6 +125,7 @@ pub(crate) struct Metrics {
     table_hits: Family<TableLabels, Counter>,
     table_misses: Family<TableLabels, Counter>,
     labelled_tables: Mutex<BTreeSet<String>>,
+    pub(crate) admission: AdmissionMetrics,
     pub(crate) errors: Counter,
     pub(crate) faults: Counter,
     pub(crate) throttled: Counter,
@@ -164,6 +166,7 @@ impl Metrics {
             "Lookups that a cache could not answer, by table",
             self.table_misses.clone(),
         );
+        self.admission.register_in(registry);
         let counters = self.of_requests().into_iter().chain(self.of_items());
         let counters = counters.chain(self.of_changes()).chain(self.of_pages());
         for (name, help, counter) in counters {

@@ -42,6 +42,7 @@ use tokio::time::Instant;
 
 use self::handling::Handling;
 pub(crate) use self::limits::Limits;
+use self::limits::Need;
 pub(crate) use self::table_settings::TableSettings;
 pub use self::table_settings::TableTtls;
 use crate::access::{Auditor, Policies, Sender};
@@ -110,14 +111,17 @@ impl Proxy {
         {
             return self.call_here(call).await;
         }
-        let _place = match self.protect_lease_table(&call).and_then(|()| self.place()) {
+        if let Err(refusal) = self.protect_lease_table(&call) {
+            return refusal.into();
+        }
+        let place = match self.place(&call, Need::Write).await {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
-        match &self.cluster {
+        place.end_with(match &self.cluster {
             Some(cluster) => self.write_in_cluster(cluster, call).await,
             None => self.call_here(call).await,
-        }
+        })
     }
 
     /// Answers a request on this node.
@@ -164,18 +168,16 @@ impl Proxy {
     }
 
     async fn pass_within(&self, call: &Call, memory: AnswerMemory<'_>) -> Answer {
-        let _place = match self.place() {
+        let place = match self.place(call, Need::Pass).await {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
-        match self
-            .upstream
-            .call_within(&call.sender, call.operation, call.body.clone(), memory)
-            .await
-        {
+        let sent =
+            self.upstream.call_within(&call.sender, call.operation, call.body.clone(), memory);
+        place.end_with(match sent.await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
-        }
+        })
     }
 
     /// Sends a request to the store with the signature of its caller, which the store verifies.
@@ -187,15 +189,16 @@ impl Proxy {
         memory: &Reservation,
         received: Instant,
     ) -> Answer {
-        let _place = match self.place_for_unread(operation, received) {
+        let place = match self.place_for_unread(operation, received).await {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
         self.metrics.passed_signed.inc();
-        match self.upstream.pass_as_signed(parts, body, answer_memory(operation, memory)).await {
+        let sent = self.upstream.pass_as_signed(parts, body, answer_memory(operation, memory));
+        place.end_with(match sent.await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
-        }
+        })
     }
 
     async fn pass_parsed(&self, call: &Call) -> Result<Answer, Answer> {

@@ -193,7 +193,8 @@ impl Running {
             region,
             memory: base.memory.clone(),
         };
-        let client_ports = ClientPorts::new(clients, native, &caches, &mut base);
+        let client_ports =
+            ClientPorts::new(clients, native, &caches, options.cache.connections_max, &mut base);
         client_ports.serve(ports.clients, ports.tls);
 
         let (readiness, ops_tasks) = (Readiness::new(), TaskOwner::new("ops"));

@@ -10,6 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body_util::Full;
 use hyper::body::Incoming;
 use stator_access::not_verified;
+use stator_admission::Outcome;
 use stator_audit::Source;
 use stator_front::{
     ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
@@ -87,18 +88,20 @@ impl HttpService {
         body: Incoming,
     ) -> Response<Full<Bytes>> {
         let Clients { front, memory, .. } = &*self.clients;
-        let _place = match self.clients.proxy.place() {
+        let place = match self.clients.proxy.place_for_any("other services").await {
             Ok(place) => place,
             Err(refusal) => return front.refuse_other(protocol, &refusal),
         };
         let memory = memory.reservation();
-        match front.read_other_call(protocol, &parts.headers, body, &memory).await {
+        let response = match front.read_other_call(protocol, &parts.headers, body, &memory).await {
             OtherCall::Query(form) => self.clients.answer_iam(parts, form, memory).await,
             OtherCall::AutoScaling(name, body) => {
                 self.clients.answer_auto_scaling(&name, parts, body, memory).await
             }
             OtherCall::Refused(response) => response,
-        }
+        };
+        place.end(Outcome::Answered);
+        response
     }
 
     async fn post(&self, parts: &Parts, body: Incoming) -> Response<Full<Bytes>> {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use stator_access::{Identity, Requester};
+use stator_admission::Outcome;
 use stator_front::REQUEST_COPIES;
 use stator_kit::memory::{BUFFER_BYTES, Intake, Pace, PacedWrites, Reservation, TooSlow};
 use stator_model::{ApiError, Operation};
@@ -392,13 +393,19 @@ impl NativeService {
         let proxy = &self.clients.proxy;
         let operation =
             method.operation().inspect(|operation| proxy.metrics.count_request(*operation));
-        let _place =
-            match operation.map(|operation| proxy.place_for_unread(operation, Instant::now())) {
-                Some(Err(refusal)) => return self.refusal(&refusal.into()),
-                place => place,
-            };
+        let place = match operation {
+            Some(operation) => match proxy.place_for_unread(operation, Instant::now()).await {
+                Ok(place) => Some(place),
+                Err(refusal) => return self.refusal(&refusal.into()),
+            },
+            None => None,
+        };
         proxy.metrics.passed_signed.inc();
-        match relay.ask(&proxy.upstream, method, request, memory).await {
+        let answer = relay.ask(&proxy.upstream, method, request, memory).await;
+        if let Some(place) = place {
+            place.end(if answer.is_ok() { Outcome::Answered } else { Outcome::TimedOut });
+        }
+        match answer {
             Ok(answer) if method == Method::Endpoints && answer.first() == Some(&NO_ERROR) => {
                 self.endpoints(port).into()
             }

@@ -57,6 +57,10 @@ pub struct SizeArgs {
     #[arg(long, env = "STATOR_REQUESTS_MAX", default_value_t = 1_024,
           value_parser = clap::value_parser!(u32).range(1..=65_536))]
     requests_max: u32,
+    /// Maximum number of client connections to each port. At the limit, a new client takes the place of the longest idle HTTP connection.
+    #[arg(long, env = "STATOR_CONNECTIONS_MAX", default_value_t = 4_096,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    connections_max: u32,
     #[command(flatten)]
     memory: MemoryArgs,
 }
@@ -103,6 +107,7 @@ impl SizeArgs {
             table_item_ttl_millis,
             table_query_ttl_millis,
             requests_max,
+            connections_max,
             memory,
         } = self;
         Ok(CacheOptions {
@@ -114,6 +119,7 @@ impl SizeArgs {
             fresh_queries: false,
             strong_fills,
             requests_max: usize::try_from(requests_max).unwrap_or(usize::MAX),
+            connections_max: usize::try_from(connections_max).unwrap_or(usize::MAX),
             request_memory_bytes: memory.request_memory_bytes,
         })
     }

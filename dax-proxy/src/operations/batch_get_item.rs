@@ -12,6 +12,7 @@ use stator_model::Operation;
 use tokio::time::Instant;
 
 use self::request::{BatchRequest, TablePart};
+use super::limits::Need;
 use super::shared_fills::Fetch;
 use super::write::required;
 use super::{Call, Proxy, malformed};
@@ -58,8 +59,15 @@ impl Proxy {
             return Ok(self.pass(call).await);
         };
         self.look_up(&mut request, now);
-        let _place = (outcome(&request) != CacheOutcome::Hit).then(|| self.place()).transpose()?;
-        self.fill_and_answer(call, &mut request, now).await
+        let place = match outcome(&request) {
+            CacheOutcome::Hit => None,
+            _ => Some(self.place(call, Need::Fill).await?),
+        };
+        let result = self.fill_and_answer(call, &mut request, now).await;
+        match place {
+            Some(place) => place.end_with_result(result),
+            None => result,
+        }
     }
 
     /// Answers a replica's BatchGetItem from the cache and the store. `None`: the request cannot be read.

@@ -4,6 +4,7 @@ use stator_model::{KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::item_lookup::{Entry, Lookup};
+use super::limits::Need;
 use super::projection::Projection;
 use super::shared_fills::{Fetch, fill_of_table};
 use super::{Call, Proxy, item_key, malformed, table_name};
@@ -49,16 +50,16 @@ impl Proxy {
         {
             Lookup::Hit(.., item) => shape.answer(&item, CacheOutcome::Hit),
             Lookup::Miss(entry) => {
-                let _place = self.place()?;
+                let place = self.place(call, Need::Fill).await?;
                 self.metrics.item_misses.inc();
                 self.use_table(&entry.table).counters.item_misses.inc();
                 let result = self.fill_item(&shape, &entry, call).await;
-                self.fetched(&shape, result, CacheOutcome::Miss)
+                place.end_with_result(self.fetched(&shape, result, CacheOutcome::Miss))
             }
             Lookup::NoHits(entry) => {
-                let _place = self.place()?;
+                let place = self.place(call, Need::Fill).await?;
                 let (result, _) = self.fetch_item(&shape, &entry, call).await;
-                self.fetched(&shape, result, CacheOutcome::Bypass)
+                place.end_with_result(self.fetched(&shape, result, CacheOutcome::Bypass))
             }
             Lookup::Unclear => Ok(self.pass(call).await),
         }

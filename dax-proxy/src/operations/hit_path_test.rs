@@ -45,7 +45,7 @@ fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
         auditor: Auditor::off(),
         tasks,
         settings: TableSettings::default(),
-        limits: Limits::new(1, false),
+        limits: Limits::new(1, false, Default::default()),
         stalls: Arc::default(),
         lease_table: None,
     })

@@ -22,7 +22,6 @@ impl Proxy {
             let denial = ApiError::new(ErrorCode::AccessDeniedException, denial);
             return Err(self.auditor.refuse(&call.sender, "InvalidateCache", &denial));
         }
-        let _place = self.place()?;
         let members = Members::parse(&call.body).map_err(malformed)?;
         let table = self.known_table(&table_name(&members)?, Instant::now()).await?;
         let id = table.handle.id();

@@ -1,14 +1,23 @@
-//! Bounds the requests that wait for the store. A hit takes no place, so a store that hangs cannot stop hits.
+//! Admits the requests that wait for the store (ADR 0066). A hit takes no place, so a store that hangs cannot stop hits.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use stator_model::{ApiError, Operation};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use stator_access::Identity;
+use stator_admission::{Admission, AdmissionMetrics, Outcome, Request, Ticket, id_of};
+use stator_kit::task::boxed;
+use stator_model::{ApiError, ErrorCode, Operation};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::Proxy;
 use super::handling::Handling;
-use crate::answer::throttled;
+use super::{Call, Proxy};
+use crate::access::Sender;
+use crate::answer::{Answer, throttled};
+use crate::wire::Members;
+
+/// The longest wait for admission. It is the store's own deadline.
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Transactions whose items are read again at once, up to 100 items of 400 KB each.
 const REFRESHES_MAX: usize = 8;
@@ -16,7 +25,7 @@ const REFRESHES_MAX: usize = 8;
 /// The places for each kind of work that waits for the store.
 pub(crate) struct Limits {
     /// One for each request of this node's clients.
-    requests: Semaphore,
+    requests: Admission,
     /// One for each write in flight, which may outlive its client.
     pub(super) writes: Arc<Semaphore>,
     /// One for each fill on behalf of a replica.
@@ -26,11 +35,12 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    pub(crate) fn new(requests_max: usize, has_peers: bool) -> Self {
+    pub(crate) fn new(requests_max: usize, has_peers: bool, metrics: AdmissionMetrics) -> Self {
+        let limits = stator_admission::Limits { requests_max, running_max: None };
         // A node of a cluster executes the others' writes beside those of its own clients.
         let writes_max = if has_peers { requests_max * 2 } else { requests_max };
         Self {
-            requests: Semaphore::new(requests_max),
+            requests: Admission::new(limits, metrics),
             writes: Arc::new(Semaphore::new(writes_max)),
             replica_fills: Semaphore::new(requests_max),
             refreshes: Arc::new(Semaphore::new(REFRESHES_MAX)),
@@ -38,28 +48,107 @@ impl Limits {
     }
 }
 
+/// Why a request needs the store. A request may hold a place for a write while it takes one to pass, so their lanes must differ.
+#[derive(Clone, Copy, Hash)]
+pub(super) enum Need {
+    Write,
+    Fill,
+    Pass,
+}
+
+/// The right to wait for the store. Dropping it without [`StoreTicket::end`] means that the client has gone.
+#[must_use]
+pub(crate) struct StoreTicket(Ticket);
+
+impl StoreTicket {
+    /// Frees the place, and returns the request's `answer`.
+    pub(super) fn end_with(self, answer: Answer) -> Answer {
+        self.end(outcome_of(&answer));
+        answer
+    }
+
+    /// As [`Self::end_with`], for an operation whose errors are answers, too.
+    pub(super) fn end_with_result(self, result: Result<Answer, Answer>) -> Result<Answer, Answer> {
+        let (Ok(answer) | Err(answer)) = &result;
+        self.end(outcome_of(answer));
+        result
+    }
+
+    pub(crate) fn end(self, outcome: Outcome) {
+        self.0.end(outcome);
+    }
+}
+
+fn outcome_of(answer: &Answer) -> Outcome {
+    if answer.status.is_server_error() {
+        Outcome::TimedOut
+    } else if answer.status.is_success()
+        || answer.is_error(ErrorCode::ConditionalCheckFailedException)
+    {
+        Outcome::Answered
+    } else {
+        Outcome::Rejected
+    }
+}
+
+/// Returns a request as admission control sees it. A batch counts for its first table, and a transaction or a statement for none.
+fn request_of(call: &Call, need: Need) -> Request {
+    let members = Members::parse(&call.body).ok();
+    let member = |name| members.as_ref()?.get(name);
+    let batch = member("RequestItems").and_then(|tables| Members::parse(tables.as_bytes()).ok());
+    let table = member("TableName").or_else(|| Some(batch.as_ref()?.iter().next()?.0));
+    let caller = match &call.sender {
+        Sender::Client(requester) => match &requester.identity {
+            Identity::Unverified => "",
+            Identity::Administrator(principal) => principal.name(),
+            Identity::Issued(key) => key.caller.arn(),
+        },
+        Sender::Pod { .. } | Sender::Itself => "",
+    };
+    Request {
+        lane: id_of((need, call.operation.as_str(), table)),
+        key: member("Key").filter(|_| matches!(need, Need::Write)).map(id_of),
+        caller: id_of(caller),
+    }
+}
+
 impl Proxy {
-    /// Returns a place for a client's request that is about to wait for the store.
+    /// Waits for a place for a client's request that is about to wait for the store.
     ///
     /// # Errors
-    /// `ThrottlingException`, at once, if there is none.
-    pub(crate) fn place(&self) -> Result<SemaphorePermit<'_>, ApiError> {
-        self.limits.requests.try_acquire().map_err(|_| {
-            self.metrics.throttled.inc();
-            throttled()
-        })
+    /// `ThrottlingException`, at once if all places are taken.
+    #[boxed]
+    pub(super) async fn place(&self, call: &Call, need: Need) -> Result<StoreTicket, ApiError> {
+        self.admit(request_of(call, need)).await
+    }
+
+    /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.
+    #[boxed]
+    pub(crate) async fn place_for_any(&self, kind: &str) -> Result<StoreTicket, ApiError> {
+        self.admit(Request { lane: id_of(kind), key: None, caller: 0 }).await
     }
 
     /// As [`Self::place`], for a request that a sidecar passes on without reading it.
-    pub(crate) fn place_for_unread(
+    pub(crate) async fn place_for_unread(
         &self,
         operation: Operation,
         received: Instant,
-    ) -> Result<SemaphorePermit<'_>, ApiError> {
-        if Handling::of(operation).writes() {
-            self.check_not_delayed(received)?;
+    ) -> Result<StoreTicket, ApiError> {
+        let place = self.place_for_any(operation.as_str()).await?;
+        if Handling::of(operation).writes()
+            && let Err(refusal) = self.check_not_delayed(received)
+        {
+            place.end(Outcome::Rejected);
+            return Err(refusal);
         }
-        self.place()
+        Ok(place)
+    }
+
+    async fn admit(&self, request: Request) -> Result<StoreTicket, ApiError> {
+        self.limits.requests.admit(request, WAIT_MAX).await.map(StoreTicket).map_err(|_| {
+            self.metrics.throttled.inc();
+            throttled()
+        })
     }
 
     /// Refuses a write that may have waited through a stall of this process: see [`crate::stalls`].

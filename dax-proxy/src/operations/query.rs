@@ -7,6 +7,7 @@ use bytes::Bytes;
 use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
+use super::limits::Need;
 use super::page_plan::Source;
 use super::{Call, Proxy, malformed, table_name};
 use crate::answer::{Answer, CacheOutcome, Failure};
@@ -68,7 +69,7 @@ impl Proxy {
             self.metrics.page_miss(pages);
             in_use.counters.page_misses.inc();
         }
-        let _place = self.place()?;
+        let place = self.place(call, Need::Fill).await?;
         let miss = Miss {
             call,
             members: &members,
@@ -77,7 +78,7 @@ impl Proxy {
             capacity,
             entry,
         };
-        Box::pin(self.fill_page(&miss)).await
+        place.end_with_result(Box::pin(self.fill_page(&miss)).await)
     }
 
     /// Fetches a page and stores it, or waits for the request that already does.

@@ -177,7 +177,8 @@ impl Caches {
         {
             base.spawn_until_stopped("streams of the primary", streams.follow_primary(cluster));
         }
-        let limits = Limits::new(options.requests_max, cluster.is_some());
+        let limits =
+            Limits::new(options.requests_max, cluster.is_some(), base.metrics.admission.clone());
         Arc::new(Proxy {
             upstream: Arc::clone(&self.store),
             tables: Arc::clone(&self.tables),

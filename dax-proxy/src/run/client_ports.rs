@@ -23,6 +23,7 @@ pub(super) struct ClientPorts {
     native: Arc<NativeService>,
     metrics: Arc<Metrics>,
     server_metrics: ServerMetrics,
+    connections_max: usize,
     tasks: TaskOwner,
 }
 
@@ -31,6 +32,7 @@ impl ClientPorts {
         clients: Clients,
         native: NativeState,
         caches: &Caches,
+        connections_max: usize,
         base: &mut Base,
     ) -> Self {
         let clients = Arc::new(clients);
@@ -46,6 +48,7 @@ impl ClientPorts {
             server_metrics: ServerMetrics::register(
                 base.registry.sub_registry_with_prefix("client"),
             ),
+            connections_max,
             tasks: base.tasks.clone(),
         }
     }
@@ -115,6 +118,7 @@ impl ClientPorts {
 
     fn server_options(&self, name: &'static str) -> ServerOptions {
         ServerOptions {
+            connections_max: self.connections_max,
             metrics: self.server_metrics.clone(),
             memory: self.http.clients.memory.clone(),
             // A client of a cluster has other nodes to go to. While it waits here, it does not know that it should.

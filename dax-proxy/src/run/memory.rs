@@ -46,6 +46,7 @@ mod tests {
             fresh_queries: false,
             strong_fills: true,
             requests_max: 1,
+            connections_max: 1,
             request_memory_bytes: None,
         };
         let budget = divide(&mut options, limit.map(|limit| limit << 20));

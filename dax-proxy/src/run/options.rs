@@ -122,6 +122,8 @@ pub struct CacheOptions {
     pub strong_fills: bool,
     /// Requests that wait for the store; the proxy refuses more.
     pub requests_max: usize,
+    /// The most connections to each port for clients.
+    pub connections_max: usize,
     /// The budget for the bytes of all requests in flight. `None`: it follows the memory limit of the process.
     pub request_memory_bytes: Option<usize>,
 }

@@ -73,6 +73,7 @@ pub(crate) fn cache_options() -> CacheOptions {
         fresh_queries: false,
         strong_fills: true,
         requests_max: 1_024,
+        connections_max: 4_096,
         request_memory_bytes: None,
     }
 }

@@ -104,7 +104,7 @@ impl Node {
                 fresh_queries: rules.is_fresh,
                 ..TableSettings::default()
             },
-            limits: Limits::new(1_024, true),
+            limits: Limits::new(1_024, true, Default::default()),
             stalls: Arc::default(),
             lease_table: None,
         });
