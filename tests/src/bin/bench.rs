@@ -30,6 +30,8 @@ mod latency;
 mod machine;
 #[path = "bench/network.rs"]
 mod network;
+#[path = "bench/overload.rs"]
+mod overload;
 #[path = "bench/page.rs"]
 mod page;
 #[path = "bench/reads.rs"]
@@ -80,7 +82,7 @@ pub(crate) struct Options {
     bin_dir: PathBuf,
     /// How many seconds each row is measured in each round. With `--latency`, the length of the run: 600 by default.
     #[arg(long, default_value = "3", default_value_if("latency", ArgPredicate::IsPresent, "600"))]
-    #[arg(value_parser = seconds)]
+    #[arg(default_value_if("overload", ArgPredicate::IsPresent, "20"), value_parser = seconds)]
     seconds: Duration,
     /// How often every row is measured.
     #[arg(long, default_value_t = 3)]
@@ -107,6 +109,10 @@ pub(crate) struct Options {
     /// Instead of all rows, measures each application workload on three nodes.
     #[arg(long)]
     workloads: bool,
+    /// Instead of all rows, offers each application workload twice its capacity for `--seconds`, 20 by default, from this many
+    /// clients. A short run is `--overload 600 --seconds 8 --only counter`.
+    #[arg(long, value_name = "CLIENTS", num_args = 0..=1, default_missing_value = "6000")]
+    overload: Option<usize>,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
@@ -225,6 +231,9 @@ fn main() -> Result<()> {
     }
     if options.workloads {
         return runtime.block_on(workloads::run(&options));
+    }
+    if let Some(clients) = options.overload {
+        return runtime.block_on(overload::run(&options, clients));
     }
     if options.dax {
         let measured = (options.rounds, options.seconds);

@@ -19,7 +19,8 @@ const PAGE: &str = "docs/internals/benchmarks.md";
 #[derive(Args)]
 pub(crate) struct Options {
     /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency` and for each side of `steady`.
-    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600")]))]
+    /// For `overload`, the length of the overload: 20.
+    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -79,6 +80,8 @@ enum Subject {
     Insights,
     /// Each application workload on three nodes, with every answer checked.
     Workloads,
+    /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
+    Overload,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
     /// Percentiles at a fixed rate, through a backup and a split.
@@ -100,7 +103,10 @@ enum Subject {
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let has_rows = matches!(options.subject, None | Some(Subject::Etcd | Subject::Workloads));
+    let has_rows = matches!(
+        options.subject,
+        None | Some(Subject::Etcd | Subject::Workloads | Subject::Overload)
+    );
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     let is_etcd = matches!(options.subject, Some(Subject::Etcd));
     ensure!(is_etcd || options.floor.is_none(), "only the subject etcd takes --floor");
@@ -132,6 +138,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
+        (_, Some(Subject::Overload)) => bench.arg("--overload"),
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => {
             bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])

@@ -1,0 +1,290 @@
+//! Each application workload at twice the capacity of three nodes (invariant 15).
+//!
+//! Actions arrive at a fixed rate: half the capacity, then twice the capacity, and half again. Each takes an idle client of the
+//! workload. A request waits for one second and has three attempts, so a write may take effect twice, and the oracles do not apply.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use serde_json::{Value, json};
+use stator_kit::clock::{SystemWallClock, WallClock as _, unix_millis};
+use stator_kit::rng::{OsRandom, RandomSource as _};
+use stator_tests::client::{Answer, Client, get};
+use stator_workloads::{Application, Failure, Outcome, Pending, Request, Settings, Workload};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
+use crate::{Options, machine, median};
+
+const PATIENCE: Duration = Duration::from_secs(1);
+const ATTEMPTS: u32 = 3;
+/// The longest pause before the second attempt. It doubles for the third.
+const BACKOFF: Duration = Duration::from_millis(50);
+/// The capacity is the rate of this many clients that each wait for their answer.
+const CLOSED_LOOP: usize = 64;
+/// Each client of `series` names a table of its own. Thousands of tables would measure something else, so they share this one.
+const SERIES: &str = "shared-series";
+
+/// The nodes, and what the clients of one workload have seen there.
+struct Load {
+    nodes: Vec<Client>,
+    idle: Mutex<VecDeque<stator_workloads::Client>>,
+    attempts: AtomicU64,
+    /// The requests with a definite answer in time. A failed condition and a conflict count, and throttling does not.
+    answers: AtomicU64,
+    refusals: AtomicU64,
+    /// The last arrival that has found no idle client, or whose attempts have all failed.
+    last_failure: Mutex<Option<Instant>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no client has panicked")
+}
+
+pub(crate) async fn run(options: &Options, clients: usize) -> Result<()> {
+    let mut workloads = Workload::ALL.to_vec();
+    workloads.retain(|workload| options.selects(workload.name()));
+    ensure!(!workloads.is_empty(), "no workload's name contains a text of --only");
+    ensure!(clients >= CLOSED_LOOP, "--overload needs at least {CLOSED_LOOP} clients");
+    stator_kit::descriptors::raise_limit();
+    println!(
+        "| workload | capacity, requests/s | attempts, to the capacity | refusals/s | goodput, to the capacity \
+         | seconds until recovery | quiet reads, to alone | leader changes |"
+    );
+    println!("|---|---|---|---|---|---|---|---|");
+    for workload in workloads {
+        let folder = tempfile::tempdir().context("no temporary folder")?;
+        let servers = Servers::none(&options.bin_dir, folder.path())?;
+        let nodes = servers.nodes(THREE, 3, &[], None).await?;
+        let figures = measure(&nodes, workload, clients, options.seconds).await?;
+        println!("| {} | {figures} |", workload.name());
+    }
+    Ok(())
+}
+
+/// Returns the cells of a row. The overload lasts for `seconds`, and each other phase for half of that.
+async fn measure(
+    nodes: &[Endpoint],
+    workload: Workload,
+    clients: usize,
+    seconds: Duration,
+) -> Result<String> {
+    nodes[0].client().call_until_ok("CreateTable", &table("quiet"), START_LIMIT).await?;
+    let load = Load::create(nodes, workload, clients).await?;
+    let probe = Probe::start(nodes);
+    let idle = Instant::now();
+    sleep(seconds / 2).await;
+    let alone = idle..Instant::now();
+
+    // Each client's first action creates its data.
+    load.closed_loop(|actions| actions < clients as u64).await?;
+    let (answers, began) = (load.answers.load(Relaxed), Instant::now());
+    let actions = load.closed_loop(move |_| began.elapsed() < seconds / 2).await?;
+    let took = began.elapsed().as_secs_f64();
+    let capacity = (load.answers.load(Relaxed) - answers) as f64 / took;
+    let (rate, leaders) = (actions as f64 / took, leader_changes(nodes).await?);
+
+    let mut tasks = JoinSet::new();
+    let counts = || [&load.attempts, &load.refusals, &load.answers].map(|it| it.load(Relaxed));
+    load.open_loop(rate / 2.0, seconds / 2, &mut tasks).await?;
+    let (before, began) = (counts(), Instant::now());
+    load.open_loop(rate * 2.0, seconds, &mut tasks).await?;
+    let (after, overload) = (counts(), began..Instant::now());
+    load.open_loop(rate / 2.0, seconds / 2, &mut tasks).await?;
+    tasks.join_all().await.into_iter().collect::<Result<()>>()?;
+
+    let took = (overload.end - overload.start).as_secs_f64();
+    let [attempts, refusals, answers] = [0, 1, 2].map(|at| (after[at] - before[at]) as f64 / took);
+    let recovery = lock(&load.last_failure).map_or(Duration::ZERO, |at| at - overload.end);
+    let over = if recovery > seconds / 2 * 9 / 10 { "over " } else { "" };
+    let reads = probe.stop()?;
+    let latency = |during: &Range<Instant>| {
+        median(reads.iter().filter(|(sent, _)| during.contains(sent)).map(|(_, took)| *took))
+    };
+    Ok(format!(
+        "{capacity:.0} | {:.1} | {refusals:.0} | {:.2} | {over}{:.1} | {:.1} | {}",
+        attempts / capacity,
+        answers / capacity,
+        recovery.as_secs_f64(),
+        latency(&overload) / latency(&alone),
+        leader_changes(nodes).await? - leaders,
+    ))
+}
+
+/// Returns the sum over all nodes, each of which counts a change.
+async fn leader_changes(nodes: &[Endpoint]) -> Result<u64> {
+    let mut sum = 0;
+    for node in nodes {
+        let (_, page) = get(node.metrics.as_ref().context("a node without metrics")?).await?;
+        sum += machine::counter(&page, "leader_changes_total").context("no count of leaders")?;
+    }
+    Ok(sum)
+}
+
+impl Load {
+    async fn create(nodes: &[Endpoint], workload: Workload, clients: usize) -> Result<Arc<Self>> {
+        let load = Self {
+            nodes: nodes.iter().map(Endpoint::client).collect(),
+            idle: Mutex::default(),
+            attempts: AtomicU64::new(0),
+            answers: AtomicU64::new(0),
+            refusals: AtomicU64::new(0),
+            last_failure: Mutex::default(),
+        };
+        let items = match workload {
+            // No period ends.
+            Workload::Series => 1_000_000 * clients,
+            // One item for each client, and the most accounts.
+            _ => clients,
+        };
+        let settings =
+            Settings { clients, items, ttl_seconds: 3_600, ..Settings::new(workload, 1) };
+        let mut application = Application::create(&settings, &load).await?;
+        // The reader of the stream is no client that arrives.
+        lock(&load.idle).extend(application.clients.drain(..clients));
+        Ok(Arc::new(load))
+    }
+
+    /// Takes one action with the client that has been idle the longest.
+    async fn act(&self) -> Result<()> {
+        let Some(mut client) = lock(&self.idle).pop_front() else {
+            self.failed(Instant::now());
+            return Ok(());
+        };
+        let acted = client.step(self).await;
+        lock(&self.idle).push_back(client);
+        match acted {
+            Ok(()) | Err(Failure::WrongAnswer(_)) => Ok(()),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Takes actions while `goes_on` holds for their number so far. Returns that number.
+    async fn closed_loop(&self, goes_on: impl Fn(u64) -> bool) -> Result<u64> {
+        let actions = AtomicU64::new(0);
+        let client = async |_| {
+            while goes_on(actions.load(Relaxed)) {
+                actions.fetch_add(1, Relaxed);
+                self.act().await?;
+            }
+            anyhow::Ok(())
+        };
+        futures::future::try_join_all((0..CLOSED_LOOP).map(client)).await?;
+        Ok(actions.load(Relaxed))
+    }
+
+    /// Starts `rate` actions a second for `duration`, however the nodes answer.
+    async fn open_loop(
+        self: &Arc<Self>,
+        rate: f64,
+        duration: Duration,
+        tasks: &mut JoinSet<Result<()>>,
+    ) -> Result<()> {
+        let began = Instant::now();
+        let times = (0..).map(|number| Duration::from_secs_f64(f64::from(number) / rate));
+        for due in times.take_while(|due| *due < duration) {
+            if began.elapsed() < due {
+                sleep_until(began + due).await;
+            }
+            let load = Arc::clone(self);
+            tasks.spawn(async move { load.act().await });
+            while let Some(ended) = tasks.try_join_next() {
+                ended??;
+            }
+        }
+        Ok(())
+    }
+
+    fn failed(&self, arrival: Instant) {
+        let mut last = lock(&self.last_failure);
+        *last = last.max(Some(arrival));
+    }
+
+    async fn send(&self, request: &Request) -> Outcome {
+        let (arrival, mut body) = (Instant::now(), request.body().to_string());
+        let own_table = body.split('"').find(|text| text.starts_with("series-")).map(str::to_owned);
+        if let Some(own_table) = &own_table {
+            body = body.replace(own_table, SERIES);
+        }
+        let body = Bytes::from(body);
+        for attempt in 0..ATTEMPTS {
+            if attempt > 0 {
+                sleep(OsRandom.jitter(BACKOFF * attempt)).await;
+            }
+            let number = usize::try_from(self.attempts.fetch_add(1, Relaxed)).unwrap_or(0);
+            let node = &self.nodes[number % self.nodes.len()];
+            let sent = timeout(PATIENCE, node.send_bytes(request.operation(), body.clone())).await;
+            let Ok(Ok((status @ ..500, answer))) = sent else { continue };
+            let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
+            let code = answer["__type"].as_str().and_then(|name| name.rsplit('#').next());
+            if code == Some("ThrottlingException") {
+                self.refusals.fetch_add(1, Relaxed);
+                continue;
+            }
+            self.answers.fetch_add(1, Relaxed);
+            return match status {
+                200 => Outcome::Ok(answer),
+                _ => Outcome::refused(code.unwrap_or_default(), &answer["message"].to_string()),
+            };
+        }
+        self.failed(arrival);
+        Outcome::Unknown
+    }
+}
+
+impl stator_workloads::Endpoint for Load {
+    fn call<'a>(&'a self, request: &'a Request) -> Pending<'a, Outcome> {
+        Box::pin(self.send(request))
+    }
+
+    fn now_seconds(&self) -> i64 {
+        unix_millis(SystemWallClock.now()).div_ceil(1_000).cast_signed()
+    }
+
+    fn pause(&self) -> Pending<'_, ()> {
+        Box::pin(sleep(BACKOFF))
+    }
+}
+
+/// Reads the quiet table a hundred times a second. It has its own thread, so that it does not wait for the other clients.
+struct Probe {
+    is_stopped: Arc<AtomicBool>,
+    thread: std::thread::JoinHandle<Result<Vec<(Instant, f64)>>>,
+}
+
+impl Probe {
+    fn start(nodes: &[Endpoint]) -> Self {
+        let (nodes, is_stopped) =
+            (Vec::from_iter(nodes.iter().map(Endpoint::client)), Arc::default());
+        let stop: Arc<AtomicBool> = Arc::clone(&is_stopped);
+        let read = move || async move {
+            let body = json!({"TableName": "quiet", "Key": crate::key(0)});
+            let mut reads = Vec::new();
+            for node in nodes.iter().cycle().take_while(|_| !stop.load(Relaxed)) {
+                let sent = Instant::now();
+                let is_answered = matches!(node.call("GetItem", &body).await, Answer::Ok(_));
+                let seconds =
+                    if is_answered { sent.elapsed().as_secs_f64() } else { f64::INFINITY };
+                reads.push((sent, seconds));
+                sleep(Duration::from_millis(10)).await;
+            }
+            reads
+        };
+        let thread = std::thread::spawn(|| {
+            Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(read()))
+        });
+        Self { is_stopped, thread }
+    }
+
+    /// Returns the time and the latency of each read, in seconds.
+    fn stop(self) -> Result<Vec<(Instant, f64)>> {
+        self.is_stopped.store(true, Relaxed);
+        self.thread.join().map_err(|_panic| anyhow::anyhow!("the reader has panicked"))?
+    }
+}
