@@ -1,19 +1,24 @@
 //! What keeps one caller from exhausting the gateway.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::time::Duration;
 
+use axum::response::Response;
 use http::StatusCode;
 use parking_lot::Mutex;
+use stator_admission::{Admission, AdmissionMetrics, Outcome, Request, id_of};
 use stator_model::limits::ITEM_SIZE_BYTES_MAX;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use crate::problem::Problem;
 
-/// Requests that wait for STS or the database. Each may hold a body or a page.
+/// Requests that wait for the database. Each may hold a body or a page. Further ones wait for admission, where users take turns.
 const REQUESTS_MAX: usize = 256;
-/// Bodies that are arriving. They are counted apart, because their callers set the pace.
+/// The longest wait for admission. It is the database's own deadline.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bodies that are arriving, or wait for admission. They are counted apart, because their callers set the pace.
 const UPLOADS_MAX: usize = 256;
 const UPLOADS_OF_SUBJECT_MAX: usize = 64;
 /// The memory for parsed bodies. A body that needs more is handled alone.
@@ -24,7 +29,7 @@ const MAP_BYTES: usize = 640;
 const VALUE_BYTES: usize = 64;
 
 pub(crate) struct Limits {
-    requests: Semaphore,
+    requests: Admission,
     /// The bodies that are arriving, by subject. It has no zeros.
     uploads: Mutex<BTreeMap<String, usize>>,
     parsed_bytes: Semaphore,
@@ -37,16 +42,34 @@ pub(crate) struct Upload<'a> {
 }
 
 impl Limits {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(metrics: AdmissionMetrics) -> Self {
+        // The connection limit bounds the requests that wait.
+        let limits =
+            stator_admission::Limits { requests_max: usize::MAX, running_max: Some(REQUESTS_MAX) };
         Self {
-            requests: Semaphore::new(REQUESTS_MAX),
+            requests: Admission::new(limits, metrics),
             uploads: Mutex::default(),
             parsed_bytes: Semaphore::new(PARSED_BYTES_MAX as usize),
         }
     }
 
-    pub(crate) fn request(&self) -> Result<SemaphorePermit<'_>, Problem> {
-        self.requests.try_acquire().map_err(|_| busy())
+    /// Runs `work` when a request of `subject` may start (ADR 0066).
+    pub(crate) async fn admitted(
+        &self,
+        subject: &str,
+        work: Pin<&mut impl Future<Output = Result<Response, Problem>>>,
+    ) -> Result<Response, Problem> {
+        let request = Request { lane: 0, key: None, caller: id_of(subject) };
+        let ticket = self.requests.admit(request, ADMISSION_TIMEOUT).await.map_err(|_| busy())?;
+        let result = work.await;
+        ticket.end(match result.as_ref().err().map(|problem| problem.status) {
+            None | Some(StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED) => {
+                Outcome::Answered
+            }
+            Some(StatusCode::SERVICE_UNAVAILABLE) => Outcome::TimedOut,
+            Some(_) => Outcome::Rejected,
+        });
+        result
     }
 
     pub(crate) fn upload<'a>(&'a self, subject: &'a str) -> Result<Upload<'a>, Problem> {
@@ -100,6 +123,34 @@ impl Drop for Upload<'_> {
     }
 }
 
-fn busy() -> Problem {
+pub(crate) fn busy() -> Problem {
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "the gateway is busy")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::task::JoinSet;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_with_many_requests_holds_up_another_for_one_turn() {
+        let limits = std::sync::Arc::new(Limits::new(AdmissionMetrics::default()));
+        let (began, cost, mut tasks) = (Instant::now(), Duration::from_secs(1), JoinSet::new());
+        for subject in ["loud"; 3 * REQUESTS_MAX].into_iter().chain(["quiet"]) {
+            let limits = std::sync::Arc::clone(&limits);
+            tasks.spawn(async move {
+                let work = pin!(async {
+                    sleep(cost).await;
+                    Ok(Response::default())
+                });
+                let is_answered = limits.admitted(subject, work).await.is_ok();
+                (subject, is_answered, began.elapsed())
+            });
+        }
+        assert!(tasks.join_all().await.contains(&("quiet", true, 2 * cost)));
+    }
 }

@@ -1,6 +1,7 @@
-//! The router, and what every request passes before its operation: CORS, the limit on requests, and authentication.
+//! The router, and what every request passes before its operation: CORS, authentication and admission.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use http::{HeaderMap, StatusCode};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
+use stator_admission::AdmissionMetrics;
 use stator_kit::http::{ServerMetrics, ServerOptions};
 use stator_kit::task::TaskOwner;
 use tokio::net::TcpListener;
@@ -55,8 +57,9 @@ pub fn serve(
     tasks: &TaskOwner,
 ) -> Registry {
     let sessions = Arc::new(Sessions::new(upstream, config.role_arn.clone()));
-    let shared = Arc::new(Shared { sessions, limits: Limits::new(), answered: Family::default() });
     let mut registry = Registry::with_prefix("stator_gateway");
+    let limits = Limits::new(AdmissionMetrics::register(&mut registry));
+    let shared = Arc::new(Shared { sessions, limits, answered: Family::default() });
     registry.register("requests", "Requests on declared routes", shared.answered.clone());
     let options = ServerOptions {
         metrics: ServerMetrics::register(&mut registry),
@@ -141,9 +144,9 @@ impl Shared {
         operation: Operation,
         request: Request,
     ) -> Result<Response, Problem> {
-        let permit = self.limits.request()?;
         let (mut parts, body) = request.into_parts();
         let session = &self.sessions.of(&parts.headers).await?;
+        let (limits, subject) = (&self.limits, session.subject());
         let segments = Path::<Vec<String>>::from_request_parts(&mut parts, &()).await;
         let segments =
             segments.map_err(|_| Problem::bad_request("a key in the path is not UTF-8"))?.0;
@@ -155,7 +158,9 @@ impl Shared {
         let (key, parameters) =
             (key.collect::<Result<_, Problem>>()?, parts.uri.query().unwrap_or_default());
         let Operation::Item(method) = operation else {
-            return query::page(session, route, &key, parameters).await;
+            return limits
+                .admitted(subject, pin!(query::page(session, route, &key, parameters)))
+                .await;
         };
         if !parameters.is_empty() {
             return Err(Problem::bad_request(
@@ -165,17 +170,21 @@ impl Shared {
         let request =
             ItemRequest { session, route, key, preconditions: Preconditions::of(&parts.headers)? };
         let write = match method {
-            Method::Get => return request.get().await,
-            Method::Delete => return request.write(Write::Delete).await,
+            Method::Get => return limits.admitted(subject, pin!(request.get())).await,
+            Method::Delete => {
+                return limits.admitted(subject, pin!(request.write(Write::Delete))).await;
+            }
             Method::Put => Write::Put,
             Method::Patch => Write::Patch,
         };
-        drop(permit);
-        let upload = self.limits.upload(session.subject())?;
+        let upload = limits.upload(subject)?;
         let json = read_json(&parts.headers, body).await?;
-        drop(upload);
-        let _permits = (self.limits.request()?, self.limits.memory_for(&json).await?);
-        request.write(write(route.attributes(&json, &request.key)?)).await
+        let work = pin!(async {
+            drop(upload);
+            let _memory = limits.memory_for(&json).await?;
+            request.write(write(route.attributes(&json, &request.key)?)).await
+        });
+        limits.admitted(subject, work).await
     }
 }
 

@@ -20,12 +20,16 @@ use stator_client::{with_causes, xml};
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, HttpClient};
 use stator_kit::sigv4::{AccessKey, Secret, Signer};
+use tokio::sync::Semaphore;
 
+use crate::limits::busy;
 use crate::problem::Problem;
 
 /// After this time STS sees a token again, so a change of the role's trust policy takes effect.
 const SESSION_REUSE: Duration = Duration::from_secs(60);
 const SESSIONS_MAX: u64 = 10_000;
+/// The calls to STS at once. Their callers are not verified yet, so they cannot take turns.
+const CHECKS_MAX: usize = 256;
 /// A node answers within five seconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,6 +52,7 @@ pub(crate) struct Sessions {
     role_arn: String,
     /// The user of each token, by its hash, and when the token expires.
     known: Cache<Vec<u8>, (Arc<User>, SystemTime)>,
+    checks: Semaphore,
 }
 
 /// What STS has answered for a token.
@@ -80,6 +85,7 @@ impl Sessions {
             upstream,
             role_arn,
             known: Cache::builder().max_capacity(SESSIONS_MAX).time_to_live(SESSION_REUSE).build(),
+            checks: Semaphore::new(CHECKS_MAX),
         }
     }
 
@@ -105,6 +111,7 @@ impl Sessions {
                         now.duration_since(expires).unwrap_or_default().as_secs()
                     )));
                 }
+                let _check = self.checks.try_acquire().map_err(|_| busy())?;
                 let user = Arc::new(self.assume_role(token).await?);
                 self.known.insert(token_hash.clone(), (Arc::clone(&user), expires));
                 user
