@@ -14,6 +14,7 @@ mod harness;
 mod health;
 mod identities;
 mod membership;
+mod overload;
 mod reshape;
 mod rollback;
 mod scale;
