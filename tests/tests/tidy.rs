@@ -67,6 +67,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     };
     check("libs/access", "admin-api audit iam kit model policy");
     check("libs/admin-api", "model");
+    check("libs/admission", "");
     check("libs/audit", "kit");
     check("libs/client", "admin-api kit model");
     check("libs/console", "");
@@ -89,13 +90,13 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node/table", "model types");
     check("storage-node/backup-files", "keys kit model object-store table types");
     check("cli/consumer", "client exchange kit model object-store parquet");
-    check("cli/gateway", "client exchange kit model");
+    check("cli/gateway", "admission client exchange kit model");
     check("cli/parquet", "exchange model");
     check(
         "cli/stator",
         "admin-api audit client console consumer exchange gateway iam kit model parquet policy",
     );
-    check("dax-proxy", "access audit client front iam kit lease model policy");
+    check("dax-proxy", "access admission audit client front iam kit lease model policy");
     check("operator", "admin-api client kit lease model schedule");
     check("tools/xtask", "");
     let node = root().join("storage-node");
