@@ -45,6 +45,16 @@ pub enum Fault {
     NothingDrained,
     /// The version of a write is its commit timestamp, even if that lies in the future.
     VersionsFromTheFuture,
+    /// The writes of a round are all evaluated on the item as it was before the round.
+    RoundNotRead,
+    /// A failed condition is answered before the changes that it has seen are committed.
+    AnsweredBeforeRound,
+    /// A retry joins the round of its first attempt.
+    RetryInSameRound,
+    /// Transactions wait for the locks of groups in different orders.
+    LocksInAnyOrder,
+    /// No transaction waits for a lock, as in release 0.4.
+    LocksNotAwaited,
 }
 
 #[cfg(any(test, feature = "testing"))]

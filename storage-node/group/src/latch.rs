@@ -1,7 +1,7 @@
 //! One writer per item at a time, on the leader.
 //!
 //! A write takes the item's latch before it reads the item, and holds it until its outcome is known. So a log entry
-//! replaces the very item that its condition saw. Items share latches by hash: that needs no allocation and no map, and
+//! replaces the very item that its condition saw. The writes of a round hold it together. Items share latches by hash: that needs no allocation and no map, and
 //! rarely makes a write wait for that of another item.
 
 use std::collections::BTreeMap;

@@ -8,11 +8,15 @@
 //! - [`Leader::log`] proposes an [`Entry`]. An entry is applied only in the term in which it was evaluated.
 //!
 //! `log` is also the only way to write. It makes every [`LogCommand`], and [`Changes`] takes items only from a partition
-//! that the leader has checked.
+//! that the leader has checked. A [`round`] does the same for several writes of one item.
+
+pub mod round;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use stator_catalog::message::{Refusal, Route};
 use stator_catalog::rows::PartitionRow;
 use stator_engine::Engine;
@@ -25,8 +29,10 @@ use stator_types::Hlc;
 use tokio::time::Instant;
 
 use super::LocalGroup;
-use super::changes::Changes;
+use super::changes::{Changes, Opened};
+use super::latch::Latch;
 use super::outcome::Outcome;
+use super::partition::ItemRows;
 
 /// An answer of a leader that may have been deposed.
 #[derive(Debug, Clone, PartialEq)]
@@ -221,28 +227,15 @@ impl Leader {
         held: G,
         deadline: Instant,
     ) -> Result<T, Refusal> {
-        entry.changes.check_not_ended(|partition_id| self.known(partition_id))?;
-        if self.local.replica.handle.has_counters()
-            || entry.changes.has_begun_counter(self.engine())?
-        {
-            entry.changes.write_counters(self.engine())?;
-        }
+        self.complete(&mut entry.changes, self.engine())?;
         let opened = std::mem::take(&mut entry.changes.opened);
-        entry.changes.writes.extend(opened.iter().map(|opened| opened.row.clone()));
         let growths = std::mem::take(&mut entry.changes.growths);
         let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
         // In this order a migration and the item collections know the outcome before the latches are free.
         let held = (self.local.watch.noting(&entry.changes.writes), in_flight, held);
         let command = self.command(entry, answer.0.remember());
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;
-        for partition in opened {
-            self.local.guard.opened(
-                self.term(),
-                partition.partition_id,
-                partition.epoch,
-                &partition.readers,
-            );
-        }
+        self.note_opened(opened);
         match applied.repeated {
             Some(first) => T::recall(&first),
             None => Ok(answer.0),
@@ -260,6 +253,57 @@ impl Leader {
         deadline: Instant,
     ) -> Result<(), Refusal> {
         self.log(Entry::new(place, changes), Unconfirmed(()), (), deadline).await
+    }
+
+    /// Proposes the completed entries of a round as one log entry, and returns the wait for its outcome.
+    fn log_together(
+        &self,
+        entries: Vec<(Entry, Bytes)>,
+        latch: Latch,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), Refusal>> {
+        // A node that could not read a remembered request has stopped leading. Replicas might skip that request alone.
+        if !self.still_leads() {
+            return std::future::ready(Err(self.local.not_leader())).boxed();
+        }
+        let (mut commands, mut notings, mut opened, mut growths) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (mut entry, outcome) in entries {
+            opened.append(&mut entry.changes.opened);
+            growths.append(&mut entry.changes.growths);
+            notings.extend(self.local.watch.noting(&entry.changes.writes));
+            commands.push(self.command(entry, outcome));
+        }
+        let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
+        // In the same order as in `log`.
+        let held = Box::new((notings, in_flight, latch));
+        let applied = self.local.replica.handle.propose_together(commands, deadline, held);
+        let leader = self.clone();
+        Box::pin(async move {
+            applied.await?;
+            leader.note_opened(opened);
+            Ok(())
+        })
+    }
+
+    /// Checks the written partitions, and adds the rows that follow from `changes`: counters, and partitions that they open.
+    fn complete(
+        &self,
+        changes: &mut Changes,
+        rows: &(impl ItemRows + ?Sized),
+    ) -> Result<(), Refusal> {
+        changes.check_not_ended(|partition_id| self.known(partition_id))?;
+        if self.local.replica.handle.has_counters() || changes.has_begun_counter(self.engine())? {
+            changes.write_counters(rows)?;
+        }
+        changes.writes.extend(changes.opened.iter().map(|opened| opened.row.clone()));
+        Ok(())
+    }
+
+    fn note_opened(&self, opened: Vec<Opened>) {
+        for Opened { partition_id, epoch, readers, .. } in opened {
+            self.local.guard.opened(self.term(), partition_id, epoch, &readers);
+        }
     }
 
     fn command(&self, entry: Entry, outcome: Bytes) -> LogCommand {

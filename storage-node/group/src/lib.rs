@@ -4,7 +4,7 @@
 //! leader does so through [`leader`], which is the only file that proposes to the log. The files in reading order:
 //!
 //! - [`leader`]: confirms the answers to writes and logs their changes. Strongly consistent reads make sure themselves
-//!   that this node leads, by [`replica`].
+//!   that this node leads, by [`replica`]. The writes that are [`waiting`] for one item share a [`leader::round`].
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
@@ -37,6 +37,7 @@ pub mod tally;
 mod tasks;
 pub mod transaction_rows;
 mod versions;
+pub mod waiting;
 
 use std::sync::Arc;
 

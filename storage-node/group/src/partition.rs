@@ -8,7 +8,7 @@ use bytes::Bytes;
 use stator_catalog::message::Refusal;
 use stator_catalog::rows::{PartitionRow, ReadersRow};
 use stator_catalog::{Catalog, Table};
-use stator_engine::{Engine, Keyspace};
+use stator_engine::{Engine, EngineError, Keyspace};
 use stator_model::value::Item;
 use stator_replication::{Cause, EngineWrite, PartitionId};
 use stator_table::changes::{IndexUnits, ItemChange, Readers, owed};
@@ -24,6 +24,18 @@ use super::leader::{Leader, LogTarget};
 use super::state::{deletion_mark, partition_opened};
 use super::tally::count_of;
 use super::versions::tombstone_write;
+
+/// Where a write reads items, index entries and tombstones: the engine, or a round with its changes on top of the engine.
+pub trait ItemRows {
+    /// Returns the stored value of `key` in [`Keyspace::Items`].
+    fn item_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+}
+
+impl<E: Engine + ?Sized> ItemRows for E {
+    fn item_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.get(Keyspace::Items, key)
+    }
+}
 
 /// A partition that its group holds in the epoch that the request names, or that the group has never written.
 #[derive(Debug, Clone)]
@@ -311,8 +323,12 @@ impl LedPartition {
     }
 
     /// The item under `key`, as this node has it.
-    pub fn item(&self, engine: &dyn Engine, key: &[u8]) -> Result<Option<StoredItem>, Refusal> {
-        let value = engine.get(Keyspace::Items, key)?;
+    pub fn item(
+        &self,
+        rows: &(impl ItemRows + ?Sized),
+        key: &[u8],
+    ) -> Result<Option<StoredItem>, Refusal> {
+        let value = rows.item_row(key)?;
         Ok(value.map(|value| self.key.open_item(key, value)).transpose()?)
     }
 

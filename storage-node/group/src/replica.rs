@@ -41,6 +41,11 @@ impl Replica {
         self.handle.leadership().is_some()
     }
 
+    /// Whether a log entry may have several commands, as a round of writes needs.
+    pub fn shares_entries(&self) -> bool {
+        self.handle.shares_entries()
+    }
+
     /// Waits until the leader may have changed. Call it before checking the leader and await it afterwards, to miss no change.
     pub fn leadership_changed(&self) -> impl Future<Output = ()> + use<> {
         self.handle.leadership_changed()

@@ -20,6 +20,7 @@ use stator_table::keys::{StorageId, borrowed, storage_id_of};
 use stator_types::counter::{COUNTER, Count};
 
 use super::changes::Changes;
+use super::partition::ItemRows;
 use super::state::{partitions_of, rows_under};
 
 /// No table has this storage id.
@@ -112,7 +113,10 @@ impl Changes {
     }
 
     /// Adds one write for each counter that changes. The caller holds the latches of the written keys.
-    pub(super) fn write_counters(&mut self, engine: &dyn Engine) -> Result<(), Refusal> {
+    pub(super) fn write_counters(
+        &mut self,
+        rows: &(impl ItemRows + ?Sized),
+    ) -> Result<(), Refusal> {
         if let [Tallied::Added(partition, storage_id, count)] = self.tallied[..] {
             self.writes.push(addition(partition, storage_id, count));
             return Ok(());
@@ -133,7 +137,7 @@ impl Changes {
             let Some(prefix) = storage_id_of(&key).filter(|id| *id != id.tombstones()) else {
                 continue;
             };
-            let old = engine.get(Keyspace::Items, &key)?;
+            let old = rows.item_row(&key)?;
             *sums.entry((partition, prefix.owner())).or_default() +=
                 count_of(new.as_ref()).minus(count_of(old.as_ref()));
         }

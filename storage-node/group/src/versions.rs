@@ -4,7 +4,7 @@ use bytes::Bytes;
 use stator_catalog::message::Refusal;
 use stator_catalog::rows::StreamViewRow;
 use stator_catalog::rows::global::GlobalRow;
-use stator_engine::{Engine, Keyspace};
+use stator_engine::Keyspace;
 use stator_model::value::Item;
 use stator_table::StoredItem;
 use stator_table::change_log::stream_append_prefix;
@@ -15,7 +15,7 @@ use stator_types::{Append, Cause, EngineWrite, Hlc};
 
 use super::changes::Changes;
 use super::faults::{self, Fault};
-use super::partition::{DecidedChange, LedPartition};
+use super::partition::{DecidedChange, ItemRows, LedPartition};
 
 /// A commit timestamp that is further ahead of the wall clock does not become a version.
 const AHEAD_MILLIS_MAX: u64 = 250;
@@ -32,14 +32,14 @@ impl LedPartition {
     /// Returns the version of the tombstone under `key`. Reads nothing if the item exists, or if the table is not global.
     pub fn tombstone(
         &self,
-        engine: &dyn Engine,
+        rows: &(impl ItemRows + ?Sized),
         key: &Bytes,
         item: Option<&StoredItem>,
     ) -> Result<Option<Version>, Refusal> {
         if item.is_some() || self.global().is_none() {
             return Ok(None);
         }
-        let bytes = engine.get(Keyspace::Items, &tombstone_key(key))?;
+        let bytes = rows.item_row(&tombstone_key(key))?;
         Ok(bytes
             .map(|bytes| Tombstone::decode(&bytes))
             .transpose()?

@@ -9,7 +9,7 @@ pub(crate) mod learners;
 mod majority;
 pub(crate) mod member_plan;
 mod members;
-mod proposals;
+pub(crate) mod proposals;
 mod propose;
 mod read_index;
 mod succession;

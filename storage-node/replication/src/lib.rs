@@ -14,6 +14,7 @@
 //!   [`ProposeError::NotLeader`] mean that it never will.
 //! - A proposal runs to its end even when the caller drops the future.
 //!   [`GroupHandle::propose_holding`] keeps a value, such as a latch, until the outcome is settled.
+//! - The commands of [`GroupHandle::propose_together`] are in one entry, in their order.
 
 pub mod planted;
 
@@ -54,6 +55,7 @@ pub use self::command::{CommandError, Images, LogCommand};
 pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;
+pub use self::group::proposals::{ENTRY_COMMANDS_MAX, ENTRY_SIZE_BYTES_MAX};
 pub use self::ids::{Epoch, GroupId, NodeId, PartitionId, RequestId};
 pub use self::log::{LogExtent, SyncTimes, SyncedBatch, inspect_log};
 pub use self::metrics::ReplicationMetrics;

@@ -18,7 +18,7 @@ use crate::index_check::{ItemRules, UpdateRefusal};
 use crate::stored::StoredItem;
 
 /// A write, parsed and validated. Its key fits the table's schema.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct WriteOperation {
     /// What to do if the condition holds.
     pub action: WriteAction,
@@ -39,7 +39,7 @@ impl WriteOperation {
 }
 
 /// What a write does to its item.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum WriteAction {
     /// Replace the item, or create it.
     Put(Item),

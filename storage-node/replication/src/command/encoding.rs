@@ -23,14 +23,13 @@ impl LogCommand {
     }
 
     /// Returns the payload of a log entry with these commands. They have at most [`APPENDS_MAX`] appends together.
-    pub(crate) fn encode_entry<'a>(
-        commands: impl ExactSizeIterator<Item = &'a Self> + Clone,
-    ) -> Bytes {
+    pub(crate) fn encode_entry<'a>(commands: impl Iterator<Item = &'a Self> + Clone) -> Bytes {
+        let count = commands.clone().count();
         let mut out =
             BytesMut::with_capacity(3 + commands.clone().map(Self::size_bytes).sum::<usize>());
-        if commands.len() > 1 {
+        if count > 1 {
             out.put_u8(SEVERAL);
-            out.put_u16(u16::try_from(commands.len()).unwrap_or(u16::MAX));
+            out.put_u16(u16::try_from(count).unwrap_or(u16::MAX));
         }
         commands.for_each(|command| command.write(&mut out));
         out.freeze()

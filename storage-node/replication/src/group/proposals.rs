@@ -2,13 +2,15 @@
 //!
 //! A round of Raft costs far more than a command in it. So from format level 4 on, commands that wait together share one entry.
 //! Under light load a command leaves at once. Under heavy load one entry is in flight, and the next one fills meanwhile.
+//!
+//! The commands of one proposal are never parted (ADR 0068). They count as one command, except for the limits of an entry.
 
 use std::collections::VecDeque;
 
-/// The most commands and bytes of one entry. A larger command has an entry of its own.
-/// A slow link carries the largest entry within a second, and the row that remembers its requests has about a kilobyte.
-const ENTRY_COMMANDS_MAX: usize = 32;
-const ENTRY_SIZE_BYTES_MAX: usize = 64 << 10;
+/// The most commands of one log entry. The row that remembers their requests has about a kilobyte.
+pub const ENTRY_COMMANDS_MAX: usize = 32;
+/// The most bytes of one log entry, which a slow link carries within a second. A larger proposal has an entry of its own.
+pub const ENTRY_SIZE_BYTES_MAX: usize = 64 << 10;
 
 /// With this many commands in flight, the next entry waits.
 const WINDOW_COMMANDS: usize = 2;
@@ -19,9 +21,10 @@ const BUSY_CALLERS: usize = 4;
 /// The most commands that the next entry waits for.
 const EXPECTED_MAX: usize = 16;
 
-/// What the queue needs to know of a command.
+/// What the queue needs to know of a proposal.
 pub(super) trait Queued {
     fn term(&self) -> u64;
+    fn commands(&self) -> usize;
     fn size_bytes(&self) -> usize;
 }
 
@@ -85,14 +88,14 @@ impl<T: Queued> Proposals<T> {
 
     /// Takes the commands of the next entry. They have one term, because Raft refuses an entry as a whole.
     pub(super) fn take(&mut self, may_share: bool) -> Vec<T> {
-        let (term, mut size_bytes) = (self.waiting.front().map(T::term), 0);
-        let fits = |(at, command): &(usize, &T)| {
-            size_bytes += command.size_bytes();
-            *at == 0
-                || may_share && Some(command.term()) == term && size_bytes <= ENTRY_SIZE_BYTES_MAX
+        let (term, mut commands, mut size_bytes) = (self.waiting.front().map(T::term), 0, 0);
+        let fits = |(at, proposal): &(usize, &T)| {
+            commands += proposal.commands();
+            size_bytes += proposal.size_bytes();
+            let has_room = commands <= ENTRY_COMMANDS_MAX && size_bytes <= ENTRY_SIZE_BYTES_MAX;
+            *at == 0 || may_share && Some(proposal.term()) == term && has_room
         };
-        let count =
-            self.waiting.iter().take(ENTRY_COMMANDS_MAX).enumerate().take_while(fits).count();
+        let count = self.waiting.iter().enumerate().take_while(fits).count();
         let entry: Vec<T> = self.waiting.drain(..count).collect();
         self.waiting_bytes -= entry.iter().map(T::size_bytes).sum::<usize>();
         self.in_flight += count;
@@ -126,9 +129,36 @@ mod tests {
             self.0
         }
 
+        fn commands(&self) -> usize {
+            1
+        }
+
         fn size_bytes(&self) -> usize {
             self.1
         }
+    }
+
+    /// A number of small commands.
+    impl Queued for usize {
+        fn term(&self) -> u64 {
+            1
+        }
+
+        fn commands(&self) -> usize {
+            *self
+        }
+
+        fn size_bytes(&self) -> usize {
+            *self
+        }
+    }
+
+    #[test]
+    fn the_commands_of_a_proposal_stay_in_one_entry() {
+        let mut queue = Proposals::<usize>::default();
+        [1, 20, 11, 2, 32, 1].into_iter().for_each(|commands| queue.push(commands));
+        let entries = [(); 4].map(|()| queue.take(true));
+        assert_eq!(entries, [vec![1, 20, 11], vec![2], vec![32], vec![1]]);
     }
 
     fn push(queue: &mut Proposals<(u64, usize)>, count: usize) -> Next {

@@ -12,11 +12,12 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::impls::ProgressResponder;
+use smallvec::SmallVec;
 use stator_types::EngineWrite;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::proposals::{Next, Queued};
+use super::proposals::{ENTRY_COMMANDS_MAX, Next, Queued};
 use super::{GroupHandle, Inner};
 use crate::command::LogCommand;
 use crate::ids::NodeId;
@@ -33,9 +34,12 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How long a busy group waits for the commands that it expects. The timer rounds this up to its next millisecond.
 const LINGER: Duration = Duration::from_micros(500);
 
-/// A command, and the caller that waits for its outcome.
+/// One command, or several of one term. The lone one needs no allocation.
+type Commands = SmallVec<[LogCommand; 1]>;
+
+/// Commands for one entry, and the caller that waits for their outcome.
 pub(super) struct Proposal {
-    command: LogCommand,
+    commands: Commands,
     size_bytes: usize,
     started: Instant,
     /// It ends the attempts to get the command into the log, and not the wait for its outcome.
@@ -47,7 +51,11 @@ pub(super) struct Proposal {
 
 impl Queued for Proposal {
     fn term(&self) -> u64 {
-        self.command.evaluation_term
+        self.commands.first().map_or(0, |first| first.evaluation_term)
+    }
+
+    fn commands(&self) -> usize {
+        self.commands.len()
     }
 
     fn size_bytes(&self) -> usize {
@@ -91,16 +99,49 @@ impl GroupHandle {
         deadline: Instant,
         guard: G,
     ) -> Result<Applied, ProposeError> {
-        if !command.writes.iter().all(EngineWrite::is_allowed) {
-            tracing::error!(group = %self.inner.group, "a command with a key that no command may write");
-            return Err(ProposeError::NotExecuted);
-        }
-        let (outcome, settled) = oneshot::channel();
-        let (size_bytes, started, guard) = (command.size_bytes(), Instant::now(), Box::new(guard));
-        self.inner.queue(Proposal { command, size_bytes, started, deadline, guard, outcome });
+        let settled =
+            self.inner.submit(Commands::from_buf([command]), deadline, Box::new(guard))?;
         // After the deadline the proposal goes on without the caller.
         let settled = tokio::time::timeout_at(deadline, settled).await;
         settled.ok().and_then(Result::ok).unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    /// Whether a log entry may have several commands.
+    #[must_use]
+    pub fn shares_entries(&self) -> bool {
+        self.inner.levels.shares_entries()
+    }
+
+    /// Proposes commands that depend on each other. They get into one entry in their order, or none gets into the log.
+    ///
+    /// The group must not remember any of their requests, and no other command may bring one of them meanwhile. Then all take effect or none.
+    /// The call itself queues them. The future only waits for the outcome, and has no deadline.
+    ///
+    /// # Errors
+    /// As [`GroupHandle::propose`].
+    ///
+    /// # Panics
+    /// Unless the commands have one term and fit into one entry.
+    pub fn propose_together(
+        &self,
+        commands: Vec<LogCommand>,
+        deadline: Instant,
+        guard: Box<dyn Send>,
+    ) -> impl Future<Output = Result<(), ProposeError>> + use<> {
+        let commands_max = if self.shares_entries() { ENTRY_COMMANDS_MAX } else { 1 };
+        assert!(
+            (1..=commands_max).contains(&commands.len()),
+            "the commands must fit into an entry"
+        );
+        let has_one_term = commands.is_sorted_by(|a, b| a.evaluation_term == b.evaluation_term);
+        assert!(has_one_term, "replicas must skip all commands or none");
+        let settled = self.inner.submit(commands.into(), deadline, guard);
+        async move {
+            match settled?.await.unwrap_or(Err(ProposeError::Unknown))?.repeated {
+                None => Ok(()),
+                Some(_) => Err(ProposeError::Unknown),
+            }
+        }
     }
 }
 
@@ -134,6 +175,24 @@ enum Attempt {
 }
 
 impl Inner {
+    /// Queues a proposal, and returns the channel of its outcome.
+    fn submit(
+        self: &Arc<Self>,
+        commands: Commands,
+        deadline: Instant,
+        guard: Box<dyn Send>,
+    ) -> Result<oneshot::Receiver<Result<Applied, ProposeError>>, ProposeError> {
+        if !commands.iter().flat_map(|command| &command.writes).all(EngineWrite::is_allowed) {
+            tracing::error!(group = %self.group, "a command with a key that no command may write");
+            return Err(ProposeError::NotExecuted);
+        }
+        let (outcome, settled) = oneshot::channel();
+        let size_bytes = commands.iter().map(LogCommand::size_bytes).sum();
+        let started = Instant::now();
+        self.queue(Proposal { commands, size_bytes, started, deadline, guard, outcome });
+        Ok(settled)
+    }
+
     fn queue(self: &Arc<Self>, proposal: Proposal) {
         let (mut proposals, may_share) = (self.proposals.lock(), self.levels.shares_entries());
         let before = proposals.next(may_share);
@@ -198,7 +257,7 @@ impl Inner {
             let Some(term) = entry.first().map(Proposal::term) else {
                 break Err(ProposeError::NotExecuted);
             };
-            let bytes = LogCommand::encode_entry(entry.iter().map(|proposal| &proposal.command));
+            let bytes = LogCommand::encode_entry(entry.iter().flat_map(|one| one.commands.iter()));
             let size_bytes = bytes.len();
             if let Attempt::Settled(outcome) = self.attempt(term, bytes).await {
                 self.links.note_batch(size_bytes, began.elapsed(), outcome.is_ok());
@@ -214,14 +273,9 @@ impl Inner {
         let now = Instant::now();
         for proposal in entry {
             let own = match &mut outcome {
-                Ok((log_index, replies)) => match replies.next() {
-                    Some(Reply::Applied) => Ok(Applied { log_index: *log_index, repeated: None }),
-                    Some(Reply::Repeated(first)) => {
-                        Ok(Applied { log_index: *log_index, repeated: Some(first) })
-                    }
-                    Some(Reply::NotExecuted) => Err(ProposeError::NotExecuted),
-                    None => Err(ProposeError::Unknown),
-                },
+                Ok((log_index, replies)) => {
+                    outcome_of(*log_index, replies.by_ref().take(proposal.commands()))
+                }
                 Err(error) => Err(error.clone()),
             };
             self.settle(proposal, own, now);
@@ -296,5 +350,22 @@ impl Inner {
                 Attempt::Settled(Err(ProposeError::NotLeader { hint }))
             }
         }
+    }
+}
+
+/// Returns the outcome of a proposal from the replies to its commands. It takes all of `replies`.
+fn outcome_of(
+    log_index: u64,
+    mut replies: impl Iterator<Item = Reply>,
+) -> Result<Applied, ProposeError> {
+    let first = replies.next().ok_or(ProposeError::Unknown)?;
+    if replies.filter(|reply| *reply != first).count() > 0 {
+        tracing::error!(log_index, "only some commands of a proposal have taken effect");
+        return Err(ProposeError::Unknown);
+    }
+    match first {
+        Reply::Applied => Ok(Applied { log_index, repeated: None }),
+        Reply::Repeated(first) => Ok(Applied { log_index, repeated: Some(first) }),
+        Reply::NotExecuted => Err(ProposeError::NotExecuted),
     }
 }

@@ -8,8 +8,10 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::Attempt;
 use stator_catalog::rows::PartitionRow;
+use stator_engine::EngineError;
 use stator_group::leader::Leader;
-use stator_group::partition::{Checked, LedPartition};
+use stator_group::leader::round::Round;
+use stator_group::partition::{Checked, ItemRows, LedPartition};
 use stator_model::error::{ApiError, Usage};
 use stator_table::version::Version;
 use stator_table::{IndexUnits, StoredItem};
@@ -26,6 +28,8 @@ pub struct Known<'a> {
     table: &'a Arc<Table>,
     checked: Checked,
     key: &'a Bytes,
+    /// The writes that come before this one, and that the engine does not have yet.
+    round: Option<&'a Round<'a>>,
 }
 
 impl Items {
@@ -41,13 +45,27 @@ impl Items {
         key: &'a Bytes,
     ) -> Result<Known<'a>, Refusal> {
         let checked = leader.admit(partition)?;
-        Ok(Known { items: self, leader, table, checked, key })
+        Ok(Known { items: self, leader, table, checked, key, round: None })
     }
 }
 
-impl Known<'_> {
+impl<'a> Known<'a> {
+    /// Returns the knowledge of the item as it is after the writes of `round`.
+    pub(super) fn after(self, round: Option<&'a Round<'a>>) -> Self {
+        Self { round, ..self }
+    }
+
     fn count_throttled(&self, led: &LedPartition) {
         self.items.throughput.hot_keys.count_item(&led.table, self.key, Access::Throttled);
+    }
+}
+
+impl ItemRows for Known<'_> {
+    fn item_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        match self.round {
+            Some(round) => round.item_row(key),
+            None => (*self.items.cluster.engine).item_row(key),
+        }
     }
 }
 
@@ -81,7 +99,7 @@ impl Knowledge for Known<'_> {
     }
 
     fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal> {
-        led.item(&*self.items.cluster.engine, self.key)
+        led.item(self, self.key)
     }
 
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError> {
@@ -93,7 +111,7 @@ impl Knowledge for Known<'_> {
         led: &LedPartition,
         item: Option<&StoredItem>,
     ) -> Result<Option<Version>, Refusal> {
-        led.tombstone(&*self.items.cluster.engine, self.key, item)
+        led.tombstone(self, self.key, item)
     }
 
     fn next_hlc(&self) -> Hlc {

@@ -1,6 +1,7 @@
 //! Reading and writing items.
 //!
 //! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out. `write_many` does so for a batch.
+//!   In `write_round`, the writes that wait for one item share a log entry.
 //! - [`decide`] is the pure part of that: may the write happen, and what does it change? Transactions and expiry use it, too.
 //! - [`known`] is what the decision asks the leader.
 //! - [`read`] reads items by key, [`page`] the pages of Query and Scan.
@@ -31,19 +32,23 @@ mod read;
 pub mod write;
 mod write_many;
 pub mod write_message;
+mod write_round;
 
 use std::sync::Arc;
 
 use stator_core::Cluster;
+use stator_group::waiting::Waiting;
 use stator_throughput::Throughput;
 
 use self::collections::CollectionLimit;
+use self::write_round::WaitingWrite;
 
 /// The room that reads and writes single items, and reads the pages of Query and Scan.
 pub struct Items {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
     collections: CollectionLimit,
+    waiting: Waiting<WaitingWrite>,
 }
 
 impl Items {
@@ -57,6 +62,7 @@ impl Items {
             cluster: Arc::clone(cluster),
             throughput: Arc::clone(throughput),
             collections,
+            waiting: Waiting::default(),
         })
     }
 }

@@ -6,8 +6,10 @@
 //! 2. It looks whether the group has answered the same request before.
 //! 3. It decides ([`super::decide`]): may the write happen, and what does it change?
 //! 4. It logs the change and hands the latch to the log, which frees it when the outcome is settled. If nothing changes, it
-//!    confirms its leadership instead.
+//!    frees the latch and confirms its leadership instead.
 //! 5. It answers.
+//!
+//! Writes that have to wait for the latch take steps 2 to 4 together (`write_round.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, Wr
 use stator_catalog::rows::PartitionRow;
 use stator_core::Cluster;
 use stator_core::routing::{RouteError, Routed, deadline_in};
+use stator_group::leader::round::{Proof, Round};
 use stator_group::leader::{Entry, Leader, Unconfirmed};
 use stator_model::error::{ApiError, Usage};
 use stator_model::key::PrimaryKey;
@@ -72,13 +75,37 @@ pub(super) struct RoutedWrite<'a> {
 }
 
 /// A write as the leader of the item's group gets it.
-struct LedWrite<'a> {
-    table: &'a Arc<Table>,
-    partition: &'a PartitionRow,
+pub(super) struct LedWrite<'a> {
+    pub(super) table: &'a Arc<Table>,
+    pub(super) partition: &'a PartitionRow,
     /// Engine key of the item.
-    key: Bytes,
-    request_id: RequestId,
-    operation: &'a WriteOperation,
+    pub(super) key: Bytes,
+    pub(super) request_id: RequestId,
+    pub(super) operation: &'a WriteOperation,
+}
+
+/// What the leader has made of a write, under its item's latch.
+pub(super) enum Evaluation {
+    /// The outcome that the group remembers from an earlier attempt.
+    Repeated(WriteOutcome),
+    Unchanged(Unchanged),
+    /// The change to log, and the outcome as the group will remember it.
+    Changed(Entry, Unconfirmed<WriteOutcome>),
+}
+
+/// The answer to a write that is refused or changes nothing.
+pub(super) struct Unchanged {
+    answer: Unconfirmed<Result<WriteOutcome, ApiError>>,
+    /// The write units that the table pays once the answer is confirmed.
+    units: f64,
+}
+
+impl Unchanged {
+    /// Returns about how large the item is that the write was evaluated on. A write unit is a kilobyte.
+    #[expect(clippy::cast_possible_truncation, reason = "an item has at most 400 units")]
+    pub(super) fn read_bytes(&self) -> usize {
+        self.units as usize * 1_024
+    }
 }
 
 impl Items {
@@ -188,7 +215,7 @@ impl Items {
     }
 
     /// Decrypts an outcome that the group remembers. The write has taken effect, so no failure may claim otherwise.
-    fn opened(
+    pub(super) fn opened(
         &self,
         table: StorageId,
         request_id: RequestId,
@@ -207,71 +234,87 @@ impl Items {
         write: LedWrite<'_>,
         deadline: Instant,
     ) -> Result<WriteOutcome, Refusal> {
-        let LedWrite { table, partition, key, request_id, operation } = write;
-        let local = self.cluster.local_group(partition.group_id)?;
-        self.await_collection(table, partition, &key, deadline).await?;
-        let latch = local.latch(&key, deadline).await?;
+        let local = self.cluster.local_group(write.partition.group_id)?;
+        self.await_collection(write.table, write.partition, &write.key, deadline).await?;
+        let latch = match local.latches.try_lock(&write.key) {
+            Some(latch) => latch,
+            None if local.replica.shares_entries() => {
+                return Box::pin(self.write_in_round(&local, &write, deadline)).await;
+            }
+            None => local.latch(&write.key, deadline).await?,
+        };
         let leader = local.lead()?;
-        if let Some(first) = leader.repeated(request_id)? {
-            return self.opened(table.storage_id(), request_id, first);
-        }
-        let known = self.known(&leader, table, partition, &key)?;
-        let verdict = decide(Asker::Client, operation, &key, &known)?;
-        let Allowed { led, old, mutation, entry, units, index_units, attributes } = match self
-            .within_collection_limit(&leader, verdict)?
-        {
-            Verdict::Allowed(allowed) => allowed,
-            Verdict::Refused(refused) => {
-                if refused.units > 0.0 {
-                    self.throughput.hot_keys.count_item(
-                        table,
-                        &key,
-                        Access::Written(refused.units),
-                    );
-                }
-                return Err(self.refuse_write(&leader, table, partition, refused, deadline).await);
+        let outcome = match self.evaluate(&leader, &write, None)? {
+            Evaluation::Repeated(first) => first,
+            Evaluation::Changed(entry, outcome) => {
+                leader.log(entry, outcome, latch, deadline).await?
+            }
+            Evaluation::Unchanged(unchanged) => {
+                drop(latch);
+                return self.answer_unchanged(&write, unchanged, leader.into(), deadline).await;
             }
         };
-        let partition_id = partition.partition_id;
-        let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
-        self.throughput.traffic.wrote(partition_id, &key, size_bytes);
-        let images = (old.as_ref(), mutation.item());
-        self.throughput.hot_keys.count_write(&led.table, &key, images, (units, &index_units));
-        drop((old, mutation));
-        if entry.is_some() {
-            self.throughput.charge_write(&led.table, partition_id, units, &index_units);
-        }
-        let outcome = attributes.map(|attributes| WriteOutcome { attributes, units, index_units });
-        match entry {
-            None => {
-                let outcome = leader.confirm(outcome, deadline).await?;
-                self.throughput.charge(&led.table, Usage::Write, partition_id, units);
-                Ok(outcome)
-            }
-            Some(entry) => {
-                let entry = Entry { request_id: Some(request_id), ..entry };
-                let outcome = outcome.map(|outcome| WriteOutcome {
-                    attributes: outcome
-                        .attributes
-                        .map(|item| led.key.seal(Image::Outcome(request_id.0), item)),
-                    ..outcome
-                });
-                let logged = leader.log(entry, outcome, latch, deadline).await?;
-                self.opened(table.storage_id(), request_id, logged)
-            }
-        }
+        self.opened(write.table.storage_id(), write.request_id, outcome)
     }
 
-    /// Turns an allowed write into a refusal if it takes its item collection beyond the limit.
+    /// Decides a write on the item as it is after `round`, and charges the table for a change. The caller holds the item's latch.
+    pub(super) fn evaluate(
+        &self,
+        leader: &Leader,
+        write: &LedWrite<'_>,
+        round: Option<&Round<'_>>,
+    ) -> Result<Evaluation, Refusal> {
+        let &LedWrite { table, partition, ref key, request_id, operation } = write;
+        if let Some(first) = leader.repeated(request_id)? {
+            return Ok(Evaluation::Repeated(first));
+        }
+        let known = self.known(leader, table, partition, key)?.after(round);
+        let verdict = decide(Asker::Client, operation, key, &known)?;
+        let Allowed { led, old, mutation, entry, units, index_units, attributes } =
+            match self.within_collection_limit(leader, verdict, round)? {
+                Verdict::Allowed(allowed) => allowed,
+                Verdict::Refused(Refused { why, error, units }) => {
+                    if units > 0.0 {
+                        self.throughput.hot_keys.count_item(table, key, Access::Written(units));
+                    }
+                    if why == Why::Locked {
+                        self.cluster.metrics.conflicted(&table.row.name);
+                    }
+                    return Ok(Evaluation::Unchanged(Unchanged { answer: error.map(Err), units }));
+                }
+            };
+        let partition_id = partition.partition_id;
+        let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
+        self.throughput.traffic.wrote(partition_id, key, size_bytes);
+        let images = (old.as_ref(), mutation.item());
+        self.throughput.hot_keys.count_write(&led.table, key, images, (units, &index_units));
+        let Some(entry) = entry else {
+            let answer =
+                attributes.map(|attributes| Ok(WriteOutcome { attributes, units, index_units }));
+            return Ok(Evaluation::Unchanged(Unchanged { answer, units }));
+        };
+        self.throughput.charge_write(&led.table, partition_id, units, &index_units);
+        let outcome = attributes.map(|attributes| WriteOutcome {
+            attributes: attributes.map(|item| led.key.seal(Image::Outcome(request_id.0), item)),
+            units,
+            index_units,
+        });
+        Ok(Evaluation::Changed(Entry { request_id: Some(request_id), ..entry }, outcome))
+    }
+
+    /// Turns an allowed write into a refusal if it takes its item collection beyond the limit, together with the writes of `round`.
     fn within_collection_limit<'a>(
         &self,
         leader: &Leader,
         verdict: Verdict<'a>,
+        round: Option<&Round<'_>>,
     ) -> Result<Verdict<'a>, Refusal> {
         if let Verdict::Allowed(Allowed { led, entry: Some(entry), .. }) = &verdict
             && let Some(growth) = entry.changes.growths.first()
-            && let Some(error) =
-                self.check_collection(leader, &led.table, growth, [growth].into_iter())?
+            && let Some(error) = {
+                let all = round.into_iter().flat_map(|round| round.growths()).chain([growth]);
+                self.check_collection(leader, &led.table, growth, all)?
+            }
         {
             let error = Unconfirmed::new(error);
             return Ok(Verdict::Refused(Refused { why: Why::Item, error, units: 0.0 }));
@@ -279,32 +322,19 @@ impl Items {
         Ok(verdict)
     }
 
-    /// Confirms a refusal. Returns it, or the reason why it cannot be confirmed.
-    async fn refuse_write(
+    /// Confirms the answer to a write that changes nothing, and charges the table for it.
+    pub(super) async fn answer_unchanged(
         &self,
-        leader: &Leader,
-        table: &Table,
-        partition: &PartitionRow,
-        refused: Refused,
+        write: &LedWrite<'_>,
+        Unchanged { answer, units }: Unchanged,
+        proof: Proof,
         deadline: Instant,
-    ) -> Refusal {
-        if refused.why == Why::Locked {
-            self.cluster.metrics.conflicted(&table.row.name);
+    ) -> Result<WriteOutcome, Refusal> {
+        let answer = proof.confirm(answer, deadline).await?;
+        if units > 0.0 {
+            self.throughput.charge(write.table, Usage::Write, write.partition.partition_id, units);
         }
-        match leader.confirm(refused.error, deadline).await {
-            Ok(error) => {
-                if refused.units > 0.0 {
-                    self.throughput.charge(
-                        table,
-                        Usage::Write,
-                        partition.partition_id,
-                        refused.units,
-                    );
-                }
-                Refusal::api(&error)
-            }
-            Err(refusal) => refusal,
-        }
+        answer.map_err(|error| Refusal::api(&error))
     }
 }
 

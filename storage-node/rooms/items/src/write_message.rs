@@ -41,6 +41,14 @@ pub fn to_message(write: &ItemWrite, table: &Table, partition: &PartitionRow) ->
     }
 }
 
+/// Returns the key of the item that a message writes. `None` if it does not fit `table`.
+pub fn key_of_message(table: &Table, message: &WriteMessage) -> Option<PrimaryKey> {
+    let (WriteMessageAction::Put { item: attributes }
+    | WriteMessageAction::Update { key: attributes, .. }
+    | WriteMessageAction::Delete { key: attributes }) = &message.action;
+    table.key_schema.key_of_item(&decode_attributes(attributes).ok()?).ok()
+}
+
 /// The write that a message describes.
 ///
 /// # Errors

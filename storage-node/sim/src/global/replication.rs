@@ -1,9 +1,12 @@
 //! Conflicts, joining, leaving, and what a peer may not do.
 
+use std::ops::Bound;
+
 use serde_json::json;
 use stator_admin_api::ReplicationChange;
 use stator_catalog::message::ControlOperation;
 use stator_catalog::rows::global::Cursor;
+use stator_engine::{Direction, Keyspace};
 use stator_global::protocol::{Answer, Ask, Reply, Request, to_json};
 use stator_global::soon;
 use stator_model::value::AttributeValue;
@@ -28,6 +31,29 @@ fn a_write_that_changes_nothing_locally_still_wins_and_nothing_travels_back() {
         world.write(0, "absent", None).await;
         world.heal();
         assert!(world.reach(&[0, 1], &[("same", "first")]).await);
+        world.stop().await;
+    });
+}
+
+/// The writes of one item wait for the first, and share a round. Each must see the tombstone that the one before it has left.
+#[test]
+fn writes_in_one_round_leave_an_item_or_a_tombstone_in_every_region() {
+    simulate(async {
+        let world = World::with_table(1, &[0, 0]).await;
+        let (_, table) = world.table(0).await.unwrap();
+        let group = table.partition_for(&write(&table, "hot", None).key).unwrap().group_id;
+        let leader = world.region(0).leader_of(group).unwrap();
+        let values: [Option<&[(&str, &str)]>; 6] =
+            [Some(&[("v", "a")]), None, Some(&[("v", "b")]), None, None, Some(&[("v", "c")])];
+        let writes = values.map(|texts| write(&table, "hot", texts));
+        let written = writes.iter().map(|write| leader.items.write(write, soon()));
+        futures::future::try_join_all(written).await.unwrap();
+        assert!(world.reach(&[0, 1], &[("hot", "c")]).await);
+        for at in world.all() {
+            let (all, engine) = (Bound::Unbounded, &world.node(at).await.cluster.engine.clone());
+            sleep(SECOND).await;
+            assert_eq!(engine.scan(Keyspace::Items, all, all, Direction::Forward).count(), 1);
+        }
         world.stop().await;
     });
 }

@@ -66,6 +66,8 @@ pub(super) struct History {
     /// As it was made, so every request of a client first meets partitions that are gone.
     pub(super) first_table: Arc<Table>,
     pub(super) until: Instant,
+    /// Whether the clients use only two items, so that their writes share rounds.
+    is_hot: bool,
     record: Mutex<Record>,
 }
 
@@ -73,7 +75,8 @@ impl History {
     /// Makes the table, and gives all its items to every replica. Two bits of the seed choose a local index and a stream.
     pub(super) async fn begin(nodes: TestNodes, seed: u64) -> Self {
         let first_table = create(&nodes, seed & 2 != 0, seed & 4 != 0).await;
-        let history = Self { nodes, first_table, until: Instant::now(), record: Mutex::default() };
+        let (until, record) = (Instant::now(), Mutex::default());
+        let history = Self { nodes, first_table, until, is_hot: false, record };
         let keys = (0..PARTITION_KEYS).flat_map(|pk| (0..SORT_KEYS).map(move |sk| (pk, sk)));
         let (node, table) = (&history.nodes.nodes[0], &history.first_table);
         join_all(keys.map(|key| history.write(node, table, vec![key], soon()))).await;
@@ -92,6 +95,9 @@ impl History {
     }
 
     fn key(&self) -> Key {
+        if self.is_hot {
+            return (0, self.random(2));
+        }
         (self.random(PARTITION_KEYS), self.random(SORT_KEYS))
     }
 
@@ -416,6 +422,26 @@ fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
         println!("up to seed {seed}: {all:?}");
     }
     assert!(all.values().all(|count| *count > 0), "too little has happened: {all:?}");
+}
+
+/// Rounds of one item keep its entries in both indexes, its stream and the counters exact (ADR 0068).
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn hot_items_stay_exact_while_their_partitions_split_and_move() {
+    let hot = async |seed| {
+        let nodes = TestNodes::start_at(FormatLevel::NEWEST, seed, Upkeep::default()).await;
+        let mut history = History::begin(nodes, seed).await;
+        (history.is_hot, history.until) = (true, Instant::now() + HISTORY / 2);
+        let clients = join_all((0..3 * CLIENTS).map(|_| history.client(PAUSE)));
+        let fleeting = join_all((0..2 * CLIENTS).map(|_| history.come_and_go()));
+        Box::pin(join3(clients, fleeting, history.reshape(PAUSE * 40))).await;
+        let violations = Box::pin(history.judge(None)).await;
+        history.nodes.stop().await;
+        violations
+    };
+    for seed in [2, 6] {
+        assert_eq!(simulate(hot(seed)), [""; 0], "seed {seed}");
+    }
 }
 
 #[test]
