@@ -4,6 +4,8 @@
 //! The leader fills the cache once in each term. Whoever changes locks holds the latches of their items and hands them to
 //! the log in a [`LockGuard`]. The guard reads the changed locks from the engine before it frees the latches, so under an
 //! item's latch the cache is current.
+//!
+//! A transaction may wait here until the locks of others are gone (ADR 0069). It holds no latch meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +15,16 @@ use parking_lot::{Mutex, MutexGuard};
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::Attempt;
 use stator_engine::{Engine, EngineError, Keyspace};
+use stator_kit::task::boxed;
 use stator_replication::{GroupId, PartitionId};
 use stator_types::Hlc;
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
 use super::LocalGroup;
+use super::faults::{self, Fault};
 use super::guard::Known;
-use super::latch::Latch;
+use super::latch::{Latch, Latches};
 use super::leader::Leader;
 use super::state::{partitions_of, retired_of};
 use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
@@ -28,6 +33,10 @@ use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
 #[derive(Debug, Default)]
 pub(super) struct GroupLocks {
     held: Mutex<Held>,
+    /// Orders the transactions that wait for locks: only the one that has the turns of all its items looks at them.
+    turns: Latches,
+    /// Notified when a [`LockGuard`] ends.
+    changed: Notify,
 }
 
 /// The locks of a group by item key, as the leader of one term knows them.
@@ -104,6 +113,56 @@ impl Leader {
             return Err(Refusal::StorageFailed);
         }
         Ok(self.locks(|_| true)?.into_iter().map(|(_, holder)| Hlc(holder.hlc)).min())
+    }
+
+    /// Takes the latches of several items once no other transaction has locked any of them, first come first served.
+    ///
+    /// After `wait_until`, or when this leadership ends, it takes them although they are locked.
+    ///
+    /// # Errors
+    /// [`Refusal::NotExecuted`] at the deadline.
+    #[boxed]
+    pub async fn latch_unlocked(
+        &self,
+        keys: &[Bytes],
+        attempt: Attempt,
+        wait_until: Instant,
+        deadline: Instant,
+    ) -> Result<Vec<Latch>, Refusal> {
+        let (locks, wait_until) = (&self.local.locks, wait_until.min(deadline));
+        // Others may be waiting for a lock of this very request, so it must not queue behind them.
+        if wait_until <= Instant::now()
+            || self.has_holder(keys, |holder| holder.record == attempt.record)?
+            || faults::has(Fault::LocksNotAwaited)
+        {
+            return self.local.latch_all(keys.iter().map(Bytes::as_ref), deadline).await;
+        }
+        let _turns = locks.turns.lock_all(keys.iter().map(Bytes::as_ref), wait_until).await;
+        loop {
+            let changed = locks.changed.notified();
+            let latches = self.local.latch_all(keys.iter().map(Bytes::as_ref), deadline).await?;
+            let is_locked = self.has_holder(keys, |holder| holder.record != attempt.record)?;
+            if !is_locked || wait_until <= Instant::now() || !self.still_leads() {
+                return Ok(latches);
+            }
+            drop(latches);
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = sleep_until(wait_until) => {}
+                () = self.lost() => {}
+            }
+        }
+    }
+
+    /// Whether an attempt that is `wanted` has locked one of the items.
+    fn has_holder(
+        &self,
+        keys: &[Bytes],
+        wanted: impl Fn(Attempt) -> bool,
+    ) -> Result<bool, Refusal> {
+        let held = self.held_locks()?;
+        Ok(keys.iter().filter_map(|key| held.by_item.get(key)).any(|holder| wanted(holder.attempt)))
     }
 
     fn held_locks(&self) -> Result<MutexGuard<'_, Held>, Refusal> {
@@ -193,6 +252,7 @@ impl Drop for LockGuard {
             self.locks.follow(&*self.engine, *partition_id, key);
         }
         self.latches.clear();
+        self.locks.changed.notify_waiters();
     }
 }
 

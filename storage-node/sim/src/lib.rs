@@ -8,6 +8,7 @@
 mod archive;
 mod auto_scaling;
 mod backups;
+mod contention;
 mod encryption;
 mod global;
 mod harness;

@@ -79,10 +79,22 @@ pub struct RunMessage {
 /// One action of a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ActionMessage {
-    /// The action in the form of a single write. Its request id and deadline are not used.
+    /// The action in the form of a single write. Its request id is not used, and its deadline is [`Self::wait_millis`].
     pub write: WriteMessage,
     /// Only the condition is evaluated, and nothing is written.
     pub check_only: bool,
+}
+
+impl ActionMessage {
+    /// Returns how long a participant may wait for another transaction's lock of the item. Release 0.4 sends 0, and never waits.
+    pub fn wait_millis(&self) -> u32 {
+        self.write.deadline_millis
+    }
+
+    /// Sets [`Self::wait_millis`].
+    pub fn set_wait_millis(&mut self, millis: u32) {
+        self.write.deadline_millis = millis;
+    }
 }
 
 /// The actions of a transaction on items of one group.

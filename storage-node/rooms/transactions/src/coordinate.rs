@@ -6,10 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{
-    Attempt, Charge, FinishMessage, Outcome, OutcomeMessage, PrepareMessage, Prepared, RunMessage,
-    TransactWritten,
+    Attempt, Charge, FinishMessage, Outcome, OutcomeMessage, RunMessage, TransactWritten,
 };
-use stator_core::routing::RouteError;
 use stator_engine::Keyspace;
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
@@ -23,9 +21,10 @@ use stator_types::Hlc;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::decide::Denial;
+use super::decide::{Denial, keys_of};
 use super::gather::{ByGroup, by_group, gather};
 use super::participate::{COMMAND_SIZE_BYTES_MAX, items_of};
+use super::prepare::{Preparation, WAIT_MAX};
 use super::running::{Entered, Ran, Registration};
 use super::{TOKEN_KEPT_FOR, Transactions};
 
@@ -122,17 +121,24 @@ impl Transactions {
                 return Ok(ran);
             }
         }
-        let answers = self.prepare_everywhere(message, attempt, &groups).await;
-        let (locked, charges) = match gather(message.actions.len(), &groups, answers) {
+        let Preparation { asked, answers, should_wait } = self
+            .prepare_everywhere(message, attempt, &groups, Instant::now() + PREPARE_WITHIN)
+            .await;
+        let (locked, charges) = match gather(message.actions.len(), &asked, answers) {
             Ok(locked) => locked,
             Err(refusal) => {
-                self.abort(attempt, &groups).await;
+                self.abort(attempt, &asked).await;
+                if should_wait {
+                    // The router repeats the request at once, and that begins another attempt.
+                    return Err(Refusal::NotExecuted);
+                }
                 let refusal = self.name_missing_key(message, refusal);
                 // A newer leader may have committed an earlier attempt of the same request.
                 let deadline = Instant::now() + PREPARE_WITHIN;
                 return Err(leader.confirm(Unconfirmed::new(refusal), deadline).await?);
             }
         };
+        assert_eq!(asked.len(), groups.len(), "a transaction commits only with all its locks");
         let hlc = commit_hlc(locked.into_iter(), local.replica.next_hlc());
         let record = self.record_row(message, attempt, hlc, &groups, charges);
         match self.log_record(&leader, registration, &record, Changes::default(), ()).await {
@@ -173,10 +179,12 @@ impl Transactions {
         let (local, attempt) = (&leader.local, registration.attempt);
         let deadline = Instant::now() + PREPARE_WITHIN;
         let ready = self.ready_actions(&message.actions, deadline).await?;
-        let latches = local.latch_all(ready.iter().map(|action| &*action.key), deadline).await?;
+        let (keys, until) = (keys_of(&ready), Instant::now() + WAIT_MAX);
+        let latches = leader.latch_unlocked(&keys, attempt, until, deadline).await?;
         let decided = match self.decide_actions(leader, attempt, &ready)? {
             Ok(decided) => decided,
             Err(denial) => {
+                drop(latches);
                 let error = match leader.confirm(denial, deadline).await? {
                     Denial::Cancelled(reasons) => ApiError::transaction_canceled(reasons),
                     Denial::Refused(error) => error,
@@ -241,32 +249,6 @@ impl Transactions {
         // The attempt counts as running until the log has settled it.
         let held = (guard, Arc::clone(registration));
         leader.log(entry, Unconfirmed::new(()), held, Instant::now() + DECIDE_WITHIN).await
-    }
-
-    /// Asks all participants to lock their items.
-    async fn prepare_everywhere(
-        &self,
-        message: &RunMessage,
-        attempt: Attempt,
-        groups: &ByGroup,
-    ) -> Vec<Result<Prepared, RouteError>> {
-        let deadline = Instant::now() + PREPARE_WITHIN;
-        let messages: Vec<PrepareMessage> = groups
-            .iter()
-            .map(|(group, places)| PrepareMessage {
-                group: *group,
-                attempt,
-                coordinator: message.coordinator,
-                actions: places
-                    .iter()
-                    .filter_map(|place| message.actions.get(*place))
-                    .cloned()
-                    .collect(),
-                deadline_millis: 0,
-            })
-            .collect();
-        let asked = messages.iter().map(|message| self.cluster.route(message, deadline));
-        join_all(asked).await
     }
 
     /// Returns the error of an inaccessible key in place of `refusal`, if a table of the transaction has one.

@@ -32,7 +32,7 @@ pub(super) struct ReadyAction {
     table: Arc<Table>,
     partition: PartitionRow,
     /// Engine key of the item.
-    pub(super) key: Bytes,
+    key: Bytes,
     operation: WriteOperation,
     check_only: bool,
 }
@@ -204,6 +204,11 @@ impl Transactions {
         }
         Ok(changes)
     }
+}
+
+/// Returns the engine keys of the actions' items.
+pub(super) fn keys_of(actions: &[ReadyAction]) -> Vec<Bytes> {
+    actions.iter().map(|action| action.key.clone()).collect()
 }
 
 impl Decided {

@@ -6,8 +6,8 @@
 //! 1. The router sends the whole transaction to the coordinator (`route.rs`). The coordinator registers the *attempt* in
 //!    memory (`running.rs`) and runs it (`coordinate.rs`).
 //! 2. Each participant decides its actions under the latches of their items (`decide.rs`), and logs a *lock* for each item
-//!    with the change to make (`participate.rs`). It never waits for another lock but reports a conflict at once, so there is
-//!    no deadlock.
+//!    with the change to make (`participate.rs`). It waits for another transaction's lock only if the coordinator allows that,
+//!    in an order that rules out deadlocks (`prepare.rs`, `contention.rs`).
 //! 3. When everything is locked, the coordinator logs a *record*. That is the decision. An attempt without a record in the
 //!    group's applied state, and not running in the memory of the leader who applied that state, never happens. Nobody else
 //!    can log its record, because a command is applied only in the term in which it was evaluated.
@@ -19,10 +19,12 @@
 //! Invariants: An item has at most one lock. While it is locked, only the holder of the lock changes it. A record is removed
 //! only when no participant has a lock of it.
 
+mod contention;
 mod coordinate;
 mod decide;
 mod gather;
 mod participate;
+mod prepare;
 mod read;
 mod recover;
 mod route;
@@ -44,6 +46,7 @@ use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_throughput::Throughput;
 
+use self::contention::Contention;
 use self::running::Running;
 
 /// How long a repeated request finds a transaction by its token after the decision.
@@ -91,6 +94,7 @@ pub struct Transactions {
     items: Arc<Items>,
     /// The transactions that this node coordinates.
     pub running: Arc<Running>,
+    contention: Contention,
     /// For tasks that outlive their request.
     this: Weak<Self>,
 }
@@ -120,6 +124,7 @@ impl Transactions {
             throughput: Arc::clone(throughput),
             items: Arc::clone(items),
             running: Arc::default(),
+            contention: Contention::default(),
             this: Weak::clone(this),
         })
     }

@@ -5,11 +5,12 @@
 //! finds no locks of its attempt and has nothing left to do.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{
-    Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
+    ActionMessage, Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
 };
 use stator_engine::Keyspace;
 use stator_group::changes::Changes;
@@ -23,7 +24,8 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::Transactions;
-use super::decide::{Decided, Denial};
+use super::decide::{Decided, Denial, keys_of};
+use super::prepare::WAIT_MAX;
 
 /// Bytes of changes in one command. The next change begins another command. A message to another node holds 32 MiB, and one
 /// item with all its index entries and images is at most some 10 MiB.
@@ -38,7 +40,10 @@ impl Transactions {
     ) -> Result<Prepared, Refusal> {
         let local = self.cluster.local_group(message.group)?;
         let ready = self.ready_actions(&message.actions, deadline).await?;
-        let latches = local.latch_all(ready.iter().map(|action| &*action.key), deadline).await?;
+        let wait_millis = message.actions.iter().map(ActionMessage::wait_millis).min();
+        let wait = Duration::from_millis(wait_millis.unwrap_or(0).into()).min(WAIT_MAX);
+        let (keys, until) = (keys_of(&ready), Instant::now() + wait);
+        let latches = local.lead()?.latch_unlocked(&keys, message.attempt, until, deadline).await?;
         let leader = local.lead()?;
         let request_id = prepare_id(message.attempt, message.group);
         if let Some(first) = leader.repeated(request_id)? {
@@ -47,6 +52,7 @@ impl Transactions {
         let decided = match self.decide_actions(&leader, message.attempt, &ready)? {
             Ok(decided) => decided,
             Err(denial) => {
+                drop(latches);
                 return match leader.confirm(denial, deadline).await? {
                     Denial::Cancelled(reasons) => {
                         Ok(Prepared::Failed(reasons.into_iter().map(Into::into).collect()))
