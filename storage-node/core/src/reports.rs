@@ -158,14 +158,19 @@ impl Cluster {
         self.report_within(node, ASK_TIMEOUT).await
     }
 
-    /// The report of another node, if it comes within `limit` and two round trips. Also measures the round trip.
+    /// The report of another node, if it comes within `limit` and two round trips. Also notes the round trip and the node's sync time.
     #[boxed]
     pub async fn report_within(&self, node: NodeId, limit: Duration) -> Option<NodeReport> {
         let sent = Instant::now();
         match self.call(node, &DataRequest::NodeInfo, sent + self.time_for(node, limit)).await {
             Ok(DataAnswer::NodeInfo(json)) => {
-                self.replication.links().to(node).note_round_trip(sent.elapsed());
-                serde_json::from_slice(&json).ok()
+                let link = self.replication.links().to(node);
+                link.note_round_trip(sent.elapsed());
+                let report: NodeReport = serde_json::from_slice(&json).ok()?;
+                if let Some(millis) = report.vitals.as_ref().and_then(|vitals| vitals.sync_millis) {
+                    link.note_sync_time(Duration::from_millis(millis));
+                }
+                Some(report)
             }
             _ => None,
         }

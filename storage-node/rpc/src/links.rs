@@ -53,6 +53,8 @@ struct State {
     /// The last samples, newest first.
     round_trips: [Option<Duration>; 3],
     answered_at: Option<Instant>,
+    /// The time of a sync of the peer's log, and when the peer has reported it.
+    sync_time: Option<(Duration, Instant)>,
     window: Sizer,
     bytes_in_flight: usize,
 }
@@ -117,8 +119,13 @@ impl Links {
 
 impl Default for Link {
     fn default() -> Self {
-        let state =
-            State { round_trips: [None; 3], answered_at: None, window: WINDOW, bytes_in_flight: 0 };
+        let state = State {
+            round_trips: [None; 3],
+            answered_at: None,
+            sync_time: None,
+            window: WINDOW,
+            bytes_in_flight: 0,
+        };
         Self { state: Mutex::new(state), turn: tokio::sync::Mutex::new(()), freed: Notify::new() }
     }
 }
@@ -135,6 +142,18 @@ impl Link {
     /// Returns the shortest of the last three round trips, so that one stall slows no timer.
     pub fn round_trip(&self) -> Option<Duration> {
         self.state.lock().round_trips.into_iter().flatten().min()
+    }
+
+    /// Records how long a sync of the peer's log takes, as the peer reports it.
+    pub fn note_sync_time(&self, time: Duration) {
+        self.state.lock().sync_time = Some((time, Instant::now()));
+    }
+
+    /// Returns how long a sync of the peer's log takes. It is zero without a recent report, so a dead peer soon slows no timer.
+    pub fn sync_time(&self) -> Duration {
+        let report = self.state.lock().sync_time;
+        let recent = report.filter(|(_, at)| at.elapsed() < ROUND_TRIP_MAX * 2);
+        recent.map(|(time, _)| time).unwrap_or_default()
     }
 
     /// Whether the peer has answered no measured call for `limit`.
