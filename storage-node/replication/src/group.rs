@@ -3,6 +3,7 @@
 //! [`propose`] writes through it, [`members`] changes who is in the group, [`succession`] replaces a silent leader,
 //! and [`upkeep`] holds what only `upkeep.rs` asks of a group.
 
+mod back_off;
 mod compare;
 mod confirm;
 pub(crate) mod learners;
@@ -44,6 +45,7 @@ use crate::ids::{GroupId, NodeId, RequestId};
 use crate::levels::Levels;
 use crate::log::GroupLogStorage;
 use crate::metrics::ReplicationMetrics;
+use crate::peers::patience::slow_disk_time;
 use crate::peers::prober::Prober;
 use crate::raft::from_log_id;
 use crate::read_lease::Lease;
@@ -468,6 +470,7 @@ impl GroupHandle {
                         heard.elapsed()
                             <= self.inner.silence_max
                                 + self.inner.links.round_trip(NodeId(voter)) * 2
+                                + slow_disk_time(self.inner.links.to(NodeId(voter)).sync_time())
                     });
                 VoterStatus { node: NodeId(voter), matched, lag_entries, is_heard }
             })

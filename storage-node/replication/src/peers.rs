@@ -1,7 +1,7 @@
 //! Raft's messages between nodes: their format, the calls that send them, and the checks of those that arrive.
 
 pub(crate) mod network;
-mod patience;
+pub(crate) mod patience;
 mod pipeline;
 pub(crate) mod prober;
 pub(crate) mod screen;

@@ -1,6 +1,6 @@
 //! Bugs that a test can plant, to show that a simulation finds them. Production builds do not contain them.
 
-/// A bug in how replication treats slow links.
+/// A bug in how replication treats slow links and disks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Bug {
     /// The response to a heartbeat counts only within one heartbeat interval, and the leader never gives up.
@@ -9,6 +9,10 @@ pub enum Bug {
     FixedDeadline,
     /// A leader begins a handover although its successor is far behind.
     EarlyHandover,
+    /// No timer follows the measured syncs.
+    SyncsIgnored,
+    /// As `SyncsIgnored`, and failed elections do not back off either.
+    FixedElectionTimers,
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -7,6 +7,7 @@ mod addresses;
 mod administration;
 mod clocks;
 mod liveness;
+mod slow_disks;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The round-trip time to a group's majority, and whether that majority still answers this leader.
+//! The speed of a group's links and disks, and whether its majority still answers this leader.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::GroupHandle;
 use crate::Timing;
+use crate::peers::patience::slow_disk_time;
 
 impl GroupHandle {
     /// Returns the round trip within which a majority of the voters answers this node.
@@ -16,13 +17,24 @@ impl GroupHandle {
         self.inner.links.round_trip_of_majority(peers)
     }
 
+    /// Returns what the timers of elections add for the slowest disk among the voters. It is zero if all disks are ordinary.
+    pub(super) fn disk_time(&self) -> Duration {
+        let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        let peers = members.voter_ids().map(crate::NodeId).filter(|id| *id != self.inner.node);
+        let syncs = peers.map(|peer| self.inner.links.to(peer).sync_time());
+        slow_disk_time(syncs.fold(self.inner.log.sync_time(), Duration::max))
+    }
+
     /// Whether a majority has answered a message that this leader sent within `limit`.
     ///
     /// Raft awaits one heartbeat at a time, so the last acknowledged one can be two round trips old. These are added to `limit`.
+    /// So is the time of a slow disk, because a follower answers only when its earlier entries are durable.
     pub(super) fn is_followed_within(&self, limit: Duration) -> bool {
         let followed = self.inner.raft.metrics().borrow_watched().last_quorum_acked;
         let age = followed.map(|at| at.elapsed());
-        age.is_some_and(|age| age <= limit || age <= limit + self.round_trip() * 2)
+        age.is_some_and(|age| {
+            age <= limit || age <= limit + self.round_trip() * 2 + self.disk_time()
+        })
     }
 
     /// Updates [`crate::backing::Backing`]. The heartbeat timer calls this.
@@ -32,7 +44,8 @@ impl GroupHandle {
             let has_begun = self.inner.raft.metrics().borrow_watched().last_quorum_acked.is_some();
             let is_new = !has_begun
                 && self.inner.progress.position().is_none_or(|applied| applied.term < term)
-                && self.inner.progress.voted_at().elapsed() < self.inner.silence_max;
+                && self.inner.progress.voted_at().elapsed()
+                    < self.inner.silence_max + self.disk_time();
             !is_new
                 && !self.is_only_voter()
                 && !self.is_followed_within(timing.election_timeout_if_refused)

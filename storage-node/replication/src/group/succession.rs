@@ -1,7 +1,8 @@
 //! Decides when this node stands for election. Raft's own timer is off, because it cannot adapt to round-trip times (ADR 0049).
 //!
 //! A follower waits `election_timeout_max` for a silent leader. Then the followers take turns, so that two seldom stand at once.
-//! If that elects nobody, or if there was no leader, each voter retries after a random delay.
+//! If that elects nobody, or if there was no leader, each voter retries after a random delay. A vote has to be synced, so that delay
+//! grows after a vote among slow disks, and with each election that fails.
 //!
 //! If the leader's port refuses connections, its process has probably ended, and the turns begin after `election_timeout_if_refused`.
 //! A firewall can refuse connections too, so that time still outlasts a lease.
@@ -18,9 +19,11 @@ use openraft::raft::TransferLeaderRequest;
 use rand::Rng as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{GroupHandle, Inner};
+use super::back_off::BackOff;
+use super::{GroupHandle, Inner, last_in};
 use crate::Timing;
 use crate::ids::NodeId;
+use crate::planted::{self, Bug};
 use crate::raft::Types;
 use crate::runtime::ThreadRandom;
 
@@ -50,16 +53,20 @@ impl GroupHandle {
 
     /// Starts a pre-vote, unless this node leads or is still bound by its promise to a leader.
     pub(super) async fn stand(&self) -> Result<(), Fatal<Types>> {
-        let Inner { raft, lease, progress, .. } = &*self.inner;
+        let Inner { raft, lease, progress, log, .. } = &*self.inner;
         let keeps_leader = || lease.promise.keeps_leader(progress.leader_heard(), Instant::now());
         if keeps_leader() || self.leading_term().is_some() {
             return Ok(());
         }
+        let durable = log.vote();
         // Raft's own leader lease is much longer than this node's promise. A handover to `NOBODY` ends it, with no other effect.
         let vote = raft.server_metrics().borrow_watched().vote;
         drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, NOBODY, None)).await?);
+        // Raft answers only after it has synced a vote that was under way. That election must get its time.
+        raft.with_raft_state(|_| ()).await?;
+        let has_voted = log.vote() != durable;
         // Check again: Raft may have accepted a leader's message before the handover. A later message renews Raft's own lease.
-        if keeps_leader() {
+        if has_voted || keeps_leader() {
             return Ok(());
         }
         raft.trigger().elect(true).await
@@ -77,7 +84,16 @@ impl GroupHandle {
         }
         // A pre-vote, a vote and the first heartbeat have to pass before the next attempt.
         let round_trips = self.round_trip() * 3;
-        (since + wait + round_trips).max(self.inner.lease.promise.stands_from())
+        // Only a vote waits for disks. So a slow one does not delay the first election after a leader's failure.
+        let synced = progress.voted_at() + wait + self.disk_time();
+        ((since + wait).max(synced) + round_trips).max(self.inner.lease.promise.stands_from())
+    }
+
+    /// Returns the factor by which failed elections lengthen the delay before the next one.
+    fn delay_factor(&self, back_off: &mut BackOff) -> u32 {
+        let term = self.inner.log.vote().map_or(0, |vote| vote.term);
+        let factor = back_off.factor(term, last_in(&self.inner.log).map_or(0, |last| last.term));
+        if planted::has(Bug::FixedElectionTimers) { 1 } else { factor }
     }
 
     /// When this node's turn of this number begins, if it follows a leader and may succeed it.
@@ -117,9 +133,10 @@ impl GroupHandle {
 async fn retry(group: Weak<Inner>, timing: Timing) {
     let spread = timing.election_timeout_if_refused.saturating_sub(timing.election_timeout_min);
     let draw = || timing.election_timeout_min + spread * (ThreadRandom.next_u32() % 256) / 256;
-    let (mut tried_at, mut wait) = (None, draw());
+    let (mut tried_at, mut wait, mut back_off) = (None, draw(), BackOff::default());
     while let Some(group) = group.upgrade().map(|inner| GroupHandle { inner }) {
-        let (due, now) = (group.retry_at(tried_at, wait, &timing), Instant::now());
+        let delay = wait * group.delay_factor(&mut back_off);
+        let (due, now) = (group.retry_at(tried_at, delay, &timing), Instant::now());
         if due > now {
             drop(group);
             // Wake up early to recompute, because the round trips may get shorter.

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
@@ -45,6 +46,11 @@ impl GroupLogStorage {
     /// Whether a write has failed, after which the log refuses everything.
     pub(crate) fn has_failed(&self) -> bool {
         self.writer.has_failed()
+    }
+
+    /// Returns how long a sync of this node's log takes at present.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.writer.sync_times.latest()
     }
 
     /// For whom this node voted last, as it is on disk.

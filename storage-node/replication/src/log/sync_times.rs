@@ -15,6 +15,8 @@ pub struct SyncTimes {
 struct State {
     /// When the batch began that is not durable yet.
     began: Option<Instant>,
+    /// The time of the last batch that has ended.
+    last: Duration,
     /// The batches that have ended since the last [`SyncTimes::take_mean`], and their time.
     batches: u32,
     total: Duration,
@@ -31,13 +33,20 @@ impl SyncTimes {
         let mut state = self.state.lock();
         if let Some(began) = state.began.take() {
             state.batches = state.batches.saturating_add(1);
-            state.total = state.total.saturating_add(began.elapsed());
+            state.last = began.elapsed();
+            state.total = state.total.saturating_add(state.last);
         }
     }
 
     /// How long the present batch has taken so far.
     pub fn waiting(&self) -> Option<Duration> {
         self.state.lock().began.map(|began| began.elapsed())
+    }
+
+    /// Returns the time of the last batch, or that of the present one if it is longer already.
+    pub(crate) fn latest(&self) -> Duration {
+        let state = self.state.lock();
+        state.last.max(state.began.map(|began| began.elapsed()).unwrap_or_default())
     }
 
     /// The mean time of the batches since the last call. If none has ended, the time of the present one, so that a disk that

@@ -202,7 +202,8 @@ impl Peer {
     /// Makes a small call that the peer answers at once, and measures its round trip.
     async fn ask_and_measure(&self, ask: Ask) -> Result<Answer, RPCError<Types>> {
         let sent = Instant::now();
-        let answer = self.ask(ask, LATE_ANSWER_MAX).await?;
+        let timeout = LATE_ANSWER_MAX + patience::slow_disk_time(self.link.sync_time());
+        let answer = self.ask(ask, timeout).await?;
         self.link.note_round_trip(sent.elapsed());
         Ok(answer)
     }

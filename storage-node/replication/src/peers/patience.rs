@@ -1,4 +1,4 @@
-//! How long a leader waits for a follower's answer, on a link of any speed (ADR 0049).
+//! How long a leader waits for a follower's answer, with a link and a disk of any speed (ADR 0049).
 
 use std::time::Duration;
 
@@ -6,14 +6,29 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
+use crate::planted::{self, Bug};
 use crate::rpc::Link;
 
-/// How long a follower may take to write and sync entries, beyond the time on the link.
+/// How long a follower with an ordinary disk may take to write and sync entries, beyond the time on the link.
 const DISK_TIME: Duration = Duration::from_secs(1);
+/// The fixed timers allow for syncs up to this time.
+const ORDINARY_SYNC: Duration = Duration::from_millis(100);
+/// The cap on measured syncs, so that a disk that hangs stops no timer.
+const SYNC_MAX: Duration = Duration::from_millis(1_500);
+
+/// Returns what a timer adds for a disk whose syncs take `sync_time`. It is zero for an ordinary disk.
+///
+/// A step of an election makes two records durable in a row, such as a vote and the first entry. Each may wait for a sync that has begun.
+pub(crate) fn slow_disk_time(sync_time: Duration) -> Duration {
+    if planted::has(Bug::SyncsIgnored) || planted::has(Bug::FixedElectionTimers) {
+        return Duration::ZERO;
+    }
+    sync_time.min(SYNC_MAX).saturating_sub(ORDINARY_SYNC) * 4
+}
 
 /// Returns how long a small call may take, and how long a peer that receives bulk data may be silent.
 pub(super) fn answer_time(link: &Link) -> Duration {
-    DISK_TIME + link.round_trip().unwrap_or_default() * 2
+    DISK_TIME + slow_disk_time(link.sync_time()) + link.round_trip().unwrap_or_default() * 2
 }
 
 /// Repeats `call` at each `interval` without cancelling the earlier ones, and returns the first result.
@@ -80,6 +95,18 @@ mod tests {
             let answered = first_of_repeats(Duration::from_millis(150), call).await;
             assert_eq!((answered, calls.get()), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_recent_report_of_a_slow_disk_lengthens_the_wait() {
+        let link = Link::default();
+        let millis = |sync_millis| {
+            link.note_sync_time(Duration::from_millis(sync_millis));
+            answer_time(&link).as_millis()
+        };
+        assert_eq!([0, 100, 1_000, u64::MAX].map(millis), [1_000, 1_000, 4_600, 6_600]);
+        sleep(Duration::from_secs(4)).await;
+        assert_eq!(answer_time(&link), DISK_TIME);
     }
 
     #[test]

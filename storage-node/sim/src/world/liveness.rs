@@ -15,7 +15,7 @@ use super::{NAMES, Outcome, SECOND, World, seeds};
 use crate::harness::{Line, assert_repeats, simulate};
 
 /// After the last change of the world, requests succeed again within this time (docs/explanation/guarantees.md).
-const SERVES_AFTER: Duration = Duration::from_secs(30);
+pub(super) const SERVES_AFTER: Duration = Duration::from_secs(30);
 const ITEM_BYTES: usize = 100_000;
 
 impl World {
@@ -29,7 +29,7 @@ impl World {
         }
     }
 
-    fn set_disk(&self, name: &str, millis: u64) {
+    pub(super) fn set_disk(&self, name: &str, millis: u64) {
         self.node(name)
             .cluster
             .replication
