@@ -16,6 +16,8 @@ mod backup;
 mod cache;
 #[path = "bench/comparison.rs"]
 mod comparison;
+#[path = "bench/contention.rs"]
+mod contention;
 #[path = "bench/counts.rs"]
 mod counts;
 #[path = "bench/deletion.rs"]
@@ -113,6 +115,9 @@ pub(crate) struct Options {
     /// clients. A short run is `--overload 600 --seconds 8 --only counter`.
     #[arg(long, value_name = "CLIENTS", num_args = 0..=1, default_missing_value = "6000")]
     overload: Option<usize>,
+    /// Instead of all rows, measures many clients on one item and on four accounts.
+    #[arg(long)]
+    contention: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
@@ -234,6 +239,9 @@ fn main() -> Result<()> {
     }
     if let Some(clients) = options.overload {
         return runtime.block_on(overload::run(&options, clients));
+    }
+    if options.contention {
+        return runtime.block_on(contention::run(&options));
     }
     if options.dax {
         let measured = (options.rounds, options.seconds);

@@ -82,6 +82,8 @@ enum Subject {
     Workloads,
     /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
     Overload,
+    /// Many clients on one item, and transactions on four accounts.
+    Contention,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
     /// Percentiles at a fixed rate, through a backup and a split.
@@ -105,7 +107,7 @@ enum Subject {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let has_rows = matches!(
         options.subject,
-        None | Some(Subject::Etcd | Subject::Workloads | Subject::Overload)
+        None | Some(Subject::Etcd | Subject::Workloads | Subject::Overload | Subject::Contention)
     );
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     let is_etcd = matches!(options.subject, Some(Subject::Etcd));
@@ -139,6 +141,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
+        (_, Some(Subject::Contention)) => bench.arg("--contention"),
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => {
             bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])
