@@ -25,7 +25,7 @@ def test_both_names_are_seen_and_counted(own_node):
         client.update_item(TableName=table, Key=keys[0], **add)
         return 1
 
-    def read():
+    def read() -> int:
         """Writing transactions wait for each other, but a reading one is cancelled at once."""
         client.transact_get_items(TransactItems=[{"Get": {"TableName": table, "Key": key}} for key in keys])
         return 0

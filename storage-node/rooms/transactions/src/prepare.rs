@@ -26,6 +26,8 @@ use super::gather::ByGroup;
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long an attempt may spend on contended groups. That leaves the other groups 1.5 s of the time for all locks.
 const WAITS_MAX: Duration = Duration::from_secs(2);
+/// An attempt that has spent longer on contended groups is not repeated. The waits of both would reach the request's deadline.
+const REPEATED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The answers of the groups that an attempt has asked. Only these groups can have its locks.
 #[derive(Default)]
@@ -54,7 +56,8 @@ impl Transactions {
         if faults::has(Fault::LocksInAnyOrder) && attempt.record.is_multiple_of(2) {
             contended.reverse();
         }
-        let (mut contended, waits_end) = (contended.into_iter(), Instant::now() + WAITS_MAX);
+        let began = Instant::now();
+        let (mut contended, waits_end) = (contended.into_iter(), began + WAITS_MAX);
         let mut answers = Vec::with_capacity(groups.len());
         let mut has_locks = true;
         while has_locks
@@ -69,7 +72,7 @@ impl Transactions {
         }
         let mut preparation = Preparation::default();
         if has_locks {
-            let is_in_time = Instant::now() < waits_end;
+            let is_in_time = began.elapsed() < REPEATED_WITHIN;
             let mut asked = Vec::with_capacity(groups.len());
             for group in contended.chain(others) {
                 asked.push(self.prepare_in(message, attempt, groups, (group, 0), deadline));
@@ -77,6 +80,14 @@ impl Transactions {
             let rest = join_all(asked).await;
             preparation.should_wait = self.note_conflicts(message, groups, &rest) && is_in_time;
             answers.extend(rest);
+        }
+        if preparation.should_wait {
+            // The next attempt waits in every group, so that it is the last.
+            for places in groups.values() {
+                if let Some(action) = places.first().and_then(|at| message.actions.get(*at)) {
+                    self.note_contended(action);
+                }
+            }
         }
         answers.sort_unstable_by_key(|(group, _)| *group);
         for (group, answer) in answers {
@@ -119,8 +130,7 @@ impl Transactions {
                 match CancellationReason::from(reason.clone()).code {
                     CancellationCode::None => {}
                     CancellationCode::TransactionConflict => {
-                        let partition = action.write.route.partition_id;
-                        self.contention.note(partition, self.key_hash(action), Instant::now());
+                        self.note_contended(action);
                         has_conflict = true;
                     }
                     _ => has_other_failure = true,
@@ -128,6 +138,11 @@ impl Transactions {
             }
         }
         has_conflict && !has_other_failure
+    }
+
+    fn note_contended(&self, action: &ActionMessage) {
+        let partition = action.write.route.partition_id;
+        self.contention.note(partition, self.key_hash(action), Instant::now());
     }
 
     fn is_contended(&self, action: &ActionMessage) -> bool {
