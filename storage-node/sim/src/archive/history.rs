@@ -30,6 +30,8 @@ const KEYS: u64 = 24;
 const IN_TRANSACTION: usize = 3;
 const HISTORY: Duration = Duration::from_secs(12);
 const REQUEST: Duration = Duration::from_secs(3);
+/// A history needs more closed timestamps than this. One whose store was mostly cut off runs longer to get them.
+const STAMPS: usize = 20;
 
 /// A group has said until when its changes are in the store, and these were there.
 struct Claim {
@@ -45,6 +47,8 @@ struct History {
     until: Instant,
     /// The values of acknowledged writes.
     acknowledged: Mutex<BTreeSet<String>>,
+    /// The timestamps that groups have claimed.
+    stamps: Mutex<BTreeSet<Hlc>>,
 }
 
 impl History {
@@ -53,7 +57,8 @@ impl History {
     }
 
     fn goes_on(&self) -> bool {
-        Instant::now() < self.until
+        let overtime = if self.stamps.lock().len() > STAMPS { Duration::ZERO } else { HISTORY };
+        Instant::now() < self.until + overtime
     }
 
     async fn client(&self, client: u64) {
@@ -126,6 +131,7 @@ impl History {
             let now = Hlc(node.cluster.now_millis() << 16);
             let answer = node.archive.archived_through(group, now, Instant::now() + REQUEST).await;
             if let Ok(through) = answer {
+                self.stamps.lock().insert(through);
                 claims.push(Claim { group, through, changes: self.files.changes().await });
             }
             sleep(Duration::from_millis(self.random(300))).await;
@@ -212,7 +218,8 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     faults::set(fault);
     let files = Files::of(&nodes);
     let until = Instant::now() + HISTORY;
-    let history = History { nodes, table, files, until, acknowledged: Mutex::default() };
+    let (acknowledged, stamps) = Default::default();
+    let history = History { nodes, table, files, until, acknowledged, stamps };
     let clients = join_all((0..CLIENTS).map(|client| history.client(client)));
     let asked = join_all(GROUPS.map(|group| history.ask(group)));
     let (_, (), claims) = join3(clients, history.disturb(), asked).await;
@@ -222,10 +229,10 @@ async fn run(seed: u64, fault: Option<Fault>) -> Vec<String> {
     let are_led = || GROUPS.iter().all(|group| history.nodes.leader_of(*group).is_some());
     history.nodes.eventually("led", are_led).await;
     let violations = history.violations(&claims, &all);
-    let through: BTreeSet<Hlc> = claims.iter().map(|claim| claim.through).collect();
-    println!("seed {seed}, {fault:?}: {} changes, {} stamps", all.len(), through.len());
+    let stamps = history.stamps.lock().len();
+    println!("seed {seed}, {fault:?}: {} changes, {stamps} stamps", all.len());
     // A quiet history with a planted bug only makes the search go on.
-    assert!(fault.is_some() || all.len() > 100 && through.len() > 20, "too little has happened");
+    assert!(fault.is_some() || all.len() > 100 && stamps > STAMPS, "too little has happened");
     history.nodes.stop().await;
     violations
 }
