@@ -9,9 +9,7 @@ pub enum Bug {
     FixedDeadline,
     /// A leader begins a handover although its successor is far behind.
     EarlyHandover,
-    /// No timer follows the measured syncs.
-    SyncsIgnored,
-    /// As `SyncsIgnored`, and failed elections do not back off either.
+    /// No timer follows the measured syncs, and failed elections do not back off.
     FixedElectionTimers,
 }
 

@@ -20,7 +20,7 @@ const SYNC_MAX: Duration = Duration::from_millis(1_500);
 ///
 /// A step of an election makes two records durable in a row, such as a vote and the first entry. Each may wait for a sync that has begun.
 pub(crate) fn slow_disk_time(sync_time: Duration) -> Duration {
-    if planted::has(Bug::SyncsIgnored) || planted::has(Bug::FixedElectionTimers) {
+    if planted::has(Bug::FixedElectionTimers) {
         return Duration::ZERO;
     }
     sync_time.min(SYNC_MAX).saturating_sub(ORDINARY_SYNC) * 4
