@@ -182,6 +182,9 @@ pub struct NodeStatus {
     /// The machine-readable cause of that. Absent from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfit_cause: Option<UnfitCause>,
+    /// How long a sync of the node's log has lately taken; absent before the first, and from a release that does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_millis: Option<u64>,
     /// The disk; absent for a node that stores in memory, and from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<DiskStatus>,

@@ -6,6 +6,9 @@ use super::{Action, Commands, Finding, Severity};
 use crate::text::counted;
 use crate::{ClusterStatus, GroupStatus, NodeCause, NodeState, NodeStatus, Rollback};
 
+/// With syncs of this time, an election takes a second longer.
+const SLOW_SYNC_MILLIS: u64 = 250;
+
 /// Whether a node takes no part in its groups.
 fn is_away(node: &NodeStatus) -> bool {
     node.rollback.is_some()
@@ -148,7 +151,56 @@ fn remedy_without_leader(
         remedy += ". If those volumes are lost, start their nodes with empty ones, and ask again";
         (Action::Start { nodes: away }, remedy)
     } else {
-        let remedy = "an election takes a few seconds. If this persists, check the network between the nodes";
-        (Action::Wait, remedy.to_owned())
+        (Action::Wait, remedy_during_election(cluster, leaderless))
+    }
+}
+
+/// Returns the remedy for groups that have their majority. It names the voters with slow disks, because every vote waits for a sync.
+fn remedy_during_election(cluster: &ClusterStatus, leaderless: &[&GroupStatus]) -> String {
+    let slow: BTreeSet<String> = leaderless
+        .iter()
+        .flat_map(|group| voters(cluster, group))
+        .filter_map(|node| {
+            let millis = node.sync_millis.filter(|millis| *millis >= SLOW_SYNC_MILLIS)?;
+            Some(format!("{millis} ms on {}", node.name))
+        })
+        .collect();
+    if slow.is_empty() {
+        return "an election takes a few seconds. If this persists, check the network between the nodes"
+            .to_owned();
+    }
+    format!(
+        "slow disks delay the election: a sync takes {}. If this persists, check those disks",
+        Vec::from_iter(slow).join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::VoterStatus;
+
+    #[test]
+    fn an_election_names_the_slow_disks_of_its_voters() {
+        let remedy = |sync_millis: [u64; 3]| {
+            let node = |(name, millis): (&str, u64)| NodeStatus {
+                name: name.to_owned(),
+                state: NodeState::Ready,
+                sync_millis: Some(millis),
+                ..NodeStatus::default()
+            };
+            let voter = |name: &str| VoterStatus { name: name.to_owned(), ..Default::default() };
+            let cluster = ClusterStatus {
+                nodes: ["a", "b", "c"].into_iter().zip(sync_millis).map(node).collect(),
+                groups: vec![GroupStatus {
+                    voters: ["a", "b"].map(voter).into(),
+                    ..Default::default()
+                }],
+                ..ClusterStatus::default()
+            };
+            of_groups(&cluster, &Commands::default()).remove(0).remedy
+        };
+        assert!(remedy([2, 1_000, 900]).contains("a sync takes 1000 ms on b. "));
+        assert!(remedy([2, 2, 900]).contains("check the network"));
     }
 }

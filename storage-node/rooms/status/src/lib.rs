@@ -120,6 +120,7 @@ impl Status {
             reason: obstacle.map(|obstacle| obstacle.reason),
             unfit_to_lead: trouble.map(|trouble| trouble.text().to_owned()),
             unfit_cause: trouble.map(UnfitReason::cause),
+            sync_millis: self.health.vitals().sync_millis,
             space: self.space_status(&disk),
             paused_groups: paused.into_iter().map(|group| group.0).collect(),
             disk: (disk.size_bytes > 0).then_some(disk),
