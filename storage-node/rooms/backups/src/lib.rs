@@ -34,6 +34,7 @@
 //! | `comparison` | verify a restored table against its source files |
 //! | `request`, `describe` | handle client requests, and describe backups |
 //! | `restore_cluster` | restore all tables of a lost cluster |
+//! | [`origin`] | record whose folder this is, and list the folders of other clusters |
 //! | `identities` | save users, roles and policies for `restore_cluster` |
 //! | `stores` | whether all nodes see the same object store |
 //! | `second_store` | mirror backups into another store |
@@ -54,6 +55,7 @@ mod identities;
 pub mod lineage;
 pub mod load;
 pub mod metrics;
+pub mod origin;
 pub mod reading;
 pub mod recovery;
 mod removal;

@@ -7,6 +7,7 @@
 pub mod choice;
 pub mod inventory;
 mod keys;
+pub mod outlook;
 pub mod table_list;
 mod verify;
 
