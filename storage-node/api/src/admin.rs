@@ -113,6 +113,10 @@ impl Admin {
             .route("/v1/recoverable", Read, get(restore::recoverable))
             .route("/v1/restored", Read, get(restore::restored))
             .route("/v1/restore-cluster", Restore, post(restore::restore_cluster))
+            .route("/v1/restore-cluster/preview", Read, get(restore::preview))
+            .route("/v1/restore-cluster/progress", Read, get(restore::progress))
+            .route("/v1/backup-store/folders", Read, get(backup_store::folders))
+            .route("/v1/backup-store/origin", ManageBackupStore, post(backup_store::record_origin))
             .route("/v1/backups/{id}/copy", Read, get(restore::backup_copy))
             .route("/v1/backup-store/check", ManageBackupStore, post(backup_store::check))
             .route(

@@ -121,6 +121,16 @@ pub(super) async fn restore_cluster(
     answer(admin.restoring.join_or_start(request, start).await)
 }
 
+pub(super) async fn preview(admin: Permitted, Query(at): Query<At>) -> Response {
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    answer(database.backups.preview_restore(&at.location).await)
+}
+
+pub(super) async fn progress(admin: Permitted) -> Response {
+    let Some(database) = admin.database.get() else { return no_cluster() };
+    answer(database.backups.restore_progress(Instant::now() + REQUEST_TIMEOUT).await)
+}
+
 pub(super) async fn backup_copy(admin: Permitted, Path(id): Path<String>) -> Response {
     let Some(database) = admin.database.get() else { return no_cluster() };
     match JobId::parse(&id).and_then(|id| database.backups.backup_copy(id)) {
