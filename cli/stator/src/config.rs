@@ -307,7 +307,7 @@ pub struct RecoverOptions {
     /// The time to restore all tables to, such as 2026-05-01T12:00:00Z. Default: the latest that they have in common.
     #[arg(long, value_parser = time)]
     pub at: Option<f64>,
-    /// Only list what can be restored.
+    /// Only list what can be restored. For a backup store with several clusters, list those.
     #[arg(long)]
     pub list: bool,
 }

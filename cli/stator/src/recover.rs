@@ -1,5 +1,7 @@
 //! `stator recover`: all tables of a lost cluster, from its files.
 
+mod folders;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -25,6 +27,17 @@ const ANSWER_MAX: Duration = Duration::from_secs(30 * 60);
 pub async fn run(client: &Client, options: RecoverOptions) -> Result<ExitCode> {
     let RecoverOptions { location, at, list } = options;
     if list {
+        let found = folders::at(client, &location).await;
+        if found.len() > 1 {
+            print(&folders::table(&found)).await?;
+            say("Name one of these locations to list or restore its tables");
+            return Ok(ExitCode::SUCCESS);
+        }
+        let owner = match found.into_iter().next() {
+            Some(only) => Some(only),
+            None => folders::named(client, &location).await,
+        };
+        owner.iter().flat_map(folders::sentences).for_each(|sentence| say(&sentence));
         let path = format!("/v1/recoverable?location={}", escaped(&location));
         let found: RecoverableResponse =
             client.ask(Method::GET, &path, Vec::new(), ANSWER_MAX).await?;
