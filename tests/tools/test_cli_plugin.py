@@ -251,3 +251,27 @@ def test_a_report_is_written_when_no_node_answers(kubernetes):
     assert "error dialing backend" in files["status.txt"]
     assert "two" in files[f"logs/{POD}.log"]
     assert "events is forbidden" in files["missing.txt"]
+
+
+def test_usage_is_summed_by_the_namespaces_that_own_the_tables(kubernetes: Kubernetes) -> None:
+    guests = [
+        {"namespace": "blog", "tablePrefix": "blog."},
+        {"namespace": "refused", "tablePrefix": "own", "problem": "tablePrefix covers the existing table own"},
+    ]
+    kubernetes.named("StorageCluster", "main")["status"] = READY | {"guests": guests}
+    stator = kubernetes.plugin("--namespace", "shop")
+    tables = ["blog.posts", "blog.tags", "own"]
+    for table in tables:
+        stator("create-table", table, "id")
+        stator("put", table, '{"id": "a"}')
+
+    def written(*flags: str, column: str) -> dict[str, float]:
+        days = stator.json("usage", *flags)["days"]
+        return {one[column]: sum(day["writeUnits"] for day in days if day[column] == one[column]) for one in days}
+
+    eventually(lambda: all(written(column="table").get(table) == 1 for table in tables))
+    of_host = sum(written(column="table").values()) - 2
+    assert written("--by-namespace", column="namespace") == {"blog": 2, "shop": of_host}
+    assert rows(stator("usage", "--by-namespace").out)[0][0] == "NAMESPACE"
+    for table in tables:
+        stator("delete-table", table, "--yes")

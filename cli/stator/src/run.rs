@@ -102,7 +102,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             tables::delete(&link(Patience::Short).await?, options, &tasks).await
         }
         Command::Top(options) => top::run(&link(Patience::Short).await?, options).await,
-        Command::Usage(options) => usage::run(&link(Patience::Short).await?.admin, options).await,
+        Command::Usage(options) => Box::pin(usage::run(&target, options)).await,
         Command::Backup(options) => {
             backups::create(&link(Patience::Short).await?.api, options).await
         }

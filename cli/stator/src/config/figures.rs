@@ -31,6 +31,9 @@ pub struct UsageOptions {
     /// How many UTC days to show, with today, up to 100.
     #[arg(long, default_value_t = 7, value_parser = value_parser!(u64).range(1..=100))]
     pub days: u64,
+    /// Sum the tables of each Kubernetes namespace. A guest has those with its prefix, and the cluster's namespace all others.
+    #[arg(long, conflicts_with = "table")]
+    pub by_namespace: bool,
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,
