@@ -8,6 +8,9 @@ use crate::document::Document;
 use crate::entity::EntityKind;
 use crate::error::{Result, check_quota, ensure, error};
 
+/// AWS allows 20. This many managed policies can name 2,500 tables with the longest names, which the operator's grants need.
+const ROLE_POLICIES_MAX: usize = 320;
+
 pub(super) fn put_inline(run: &mut Run<'_>) -> Result<Value> {
     let document = Document::parse(run.form.required("PolicyDocument")?, Kind::Identity)?;
     let (mut entity, name) = (run.edit()?, run.form.required("PolicyName")?);
@@ -54,7 +57,11 @@ pub(super) fn attach(run: &mut Run<'_>) -> Result<Value> {
         "Policy {arn} does not exist or is not attachable."
     );
     entity.attached.insert(arn.to_owned());
-    let quota = if entity.kind == EntityKind::Group { 10 } else { 20 };
+    let quota = match entity.kind {
+        EntityKind::Group => 10,
+        EntityKind::Role => ROLE_POLICIES_MAX,
+        _ => 20,
+    };
     check_quota(&format!("PoliciesPer{}", entity.kind.title()), entity.attached.len(), quota)?;
     Ok(run.save(&entity))
 }

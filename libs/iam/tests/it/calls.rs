@@ -81,3 +81,22 @@ fn mutated_forms_and_session_tokens_break_no_invariant() {
     assert!(accepted > 20, "{accepted}");
     mutations(&[0; 300], 600).for_each(|mask| fuzzing::session_tokens(&mask));
 }
+
+#[test]
+fn a_role_takes_more_managed_policies_than_a_user() {
+    let mut account = Account::new();
+    account.admin("CreateRole RoleName=a AssumeRolePolicyDocument=$TRUST");
+    account.admin("CreateUser UserName=a");
+    for number in 0..=320 {
+        account.admin(&format!("CreatePolicy PolicyName=p{number} PolicyDocument=$ALL"));
+    }
+    for (kind, quota) in [("Role", 320), ("User", 20)] {
+        let attach =
+            |number| format!("Attach{kind}Policy {kind}Name=a PolicyArn=~policy/p{number}");
+        for number in 0..quota {
+            account.admin(&attach(number));
+        }
+        let error = account.call(Some(&root()), &attach(quota)).unwrap_err();
+        assert_eq!(error.code, ErrorCode::LimitExceeded, "{error}");
+    }
+}
