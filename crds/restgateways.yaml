@@ -56,8 +56,14 @@ spec:
                 description: Resources of each pod, as in a container.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              role:
+                description: The `Role` of this namespace that each caller assumes with its token. It must trust the issuer of the tokens.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                type: string
               roleArn:
-                description: The IAM role that each caller assumes with its token. The role must trust the issuer of the tokens.
+                description: 'In place of `role`: an IAM role that no object declares.'
                 maxLength: 2048
                 pattern: ^arn:[a-z-]+:iam::[0-9]{12}:role/.+$
                 type: string
@@ -130,17 +136,420 @@ spec:
                 x-kubernetes-list-map-keys:
                 - path
                 x-kubernetes-list-type: map
+              scheduling:
+                description: Where the pods run.
+                properties:
+                  affinity:
+                    description: Rules for their placement, as in a pod.
+                    properties:
+                      nodeAffinity:
+                        description: The Kubernetes nodes that the pods need or prefer.
+                        properties:
+                          preferredDuringSchedulingIgnoredDuringExecution:
+                            description: What the scheduler prefers.
+                            items:
+                              description: A preference for Kubernetes nodes.
+                              properties:
+                                preference:
+                                  description: The preferred nodes.
+                                  properties:
+                                    matchExpressions:
+                                      description: All of them must hold.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      minItems: 1
+                                      type: array
+                                  required:
+                                  - matchExpressions
+                                  type: object
+                                weight:
+                                  description: Its weight.
+                                  format: int32
+                                  maximum: 100.0
+                                  minimum: 1.0
+                                  type: integer
+                              required:
+                              - preference
+                              - weight
+                              type: object
+                            type: array
+                          requiredDuringSchedulingIgnoredDuringExecution:
+                            description: What a Kubernetes node must fulfil.
+                            properties:
+                              nodeSelectorTerms:
+                                description: One of them must hold.
+                                items:
+                                  description: Conditions on the labels of a Kubernetes node.
+                                  properties:
+                                    matchExpressions:
+                                      description: All of them must hold.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      minItems: 1
+                                      type: array
+                                  required:
+                                  - matchExpressions
+                                  type: object
+                                minItems: 1
+                                type: array
+                            required:
+                            - nodeSelectorTerms
+                            type: object
+                        type: object
+                      podAffinity:
+                        description: The pods that they run beside.
+                        properties:
+                          preferredDuringSchedulingIgnoredDuringExecution:
+                            description: What the scheduler prefers.
+                            items:
+                              description: A preference about other pods.
+                              properties:
+                                podAffinityTerm:
+                                  description: The other pods.
+                                  properties:
+                                    labelSelector:
+                                      description: Selects the pods.
+                                      properties:
+                                        matchExpressions:
+                                          description: Conditions that they must fulfil.
+                                          items:
+                                            description: A condition on one label.
+                                            properties:
+                                              key:
+                                                description: The label.
+                                                type: string
+                                              operator:
+                                                description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                                enum:
+                                                - In
+                                                - NotIn
+                                                - Exists
+                                                - DoesNotExist
+                                                - Gt
+                                                - Lt
+                                                type: string
+                                              values:
+                                                description: The values to compare with.
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          description: Labels that they must have.
+                                          type: object
+                                      type: object
+                                    namespaces:
+                                      description: 'Their namespaces. Absent: this one.'
+                                      items:
+                                        type: string
+                                      type: array
+                                    topologyKey:
+                                      description: Kubernetes nodes with the same value of this label count as one place.
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - labelSelector
+                                  - topologyKey
+                                  type: object
+                                weight:
+                                  description: Its weight.
+                                  format: int32
+                                  maximum: 100.0
+                                  minimum: 1.0
+                                  type: integer
+                              required:
+                              - podAffinityTerm
+                              - weight
+                              type: object
+                            type: array
+                          requiredDuringSchedulingIgnoredDuringExecution:
+                            description: All of them must hold.
+                            items:
+                              description: Other pods, and what counts as beside them.
+                              properties:
+                                labelSelector:
+                                  description: Selects the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Conditions that they must fulfil.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      description: Labels that they must have.
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: 'Their namespaces. Absent: this one.'
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            type: array
+                        type: object
+                      podAntiAffinity:
+                        description: The pods that they run apart from.
+                        properties:
+                          preferredDuringSchedulingIgnoredDuringExecution:
+                            description: What the scheduler prefers.
+                            items:
+                              description: A preference about other pods.
+                              properties:
+                                podAffinityTerm:
+                                  description: The other pods.
+                                  properties:
+                                    labelSelector:
+                                      description: Selects the pods.
+                                      properties:
+                                        matchExpressions:
+                                          description: Conditions that they must fulfil.
+                                          items:
+                                            description: A condition on one label.
+                                            properties:
+                                              key:
+                                                description: The label.
+                                                type: string
+                                              operator:
+                                                description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                                enum:
+                                                - In
+                                                - NotIn
+                                                - Exists
+                                                - DoesNotExist
+                                                - Gt
+                                                - Lt
+                                                type: string
+                                              values:
+                                                description: The values to compare with.
+                                                items:
+                                                  type: string
+                                                type: array
+                                            required:
+                                            - key
+                                            - operator
+                                            type: object
+                                          type: array
+                                        matchLabels:
+                                          additionalProperties:
+                                            type: string
+                                          description: Labels that they must have.
+                                          type: object
+                                      type: object
+                                    namespaces:
+                                      description: 'Their namespaces. Absent: this one.'
+                                      items:
+                                        type: string
+                                      type: array
+                                    topologyKey:
+                                      description: Kubernetes nodes with the same value of this label count as one place.
+                                      minLength: 1
+                                      type: string
+                                  required:
+                                  - labelSelector
+                                  - topologyKey
+                                  type: object
+                                weight:
+                                  description: Its weight.
+                                  format: int32
+                                  maximum: 100.0
+                                  minimum: 1.0
+                                  type: integer
+                              required:
+                              - podAffinityTerm
+                              - weight
+                              type: object
+                            type: array
+                          requiredDuringSchedulingIgnoredDuringExecution:
+                            description: All of them must hold.
+                            items:
+                              description: Other pods, and what counts as beside them.
+                              properties:
+                                labelSelector:
+                                  description: Selects the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Conditions that they must fulfil.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      description: Labels that they must have.
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: 'Their namespaces. Absent: this one.'
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            type: array
+                        type: object
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a Kubernetes node must have to run the pods.
+                    type: object
+                  tolerations:
+                    description: Taints that the pods tolerate, as in a pod.
+                    items:
+                      description: A taint that a pod tolerates.
+                      properties:
+                        effect:
+                          description: 'Absent: all effects.'
+                          enum:
+                          - NoSchedule
+                          - PreferNoSchedule
+                          - NoExecute
+                          type: string
+                        key:
+                          description: 'The key of the taint. Absent: all keys.'
+                          type: string
+                        operator:
+                          description: 'Absent: `Equal`.'
+                          enum:
+                          - Equal
+                          - Exists
+                          type: string
+                        tolerationSeconds:
+                          description: 'For how long a pod stays after a `NoExecute` taint. Absent: for good.'
+                          format: int64
+                          type: integer
+                        value:
+                          description: The value of the taint, for `Equal`.
+                          type: string
+                      type: object
+                    type: array
+                type: object
             required:
-            - roleArn
             - routes
             type: object
+            x-kubernetes-validations:
+            - message: exactly one of role and roleArn must be given
+              rule: has(self.role) != has(self.roleArn)
           status:
             default:
               observedGeneration: -1
             description: Observed state of the gateway.
             properties:
               conditions:
-                description: The state of the object. `Ready` says that the pods serve these routes, and nothing about the role.
+                description: The state of the object. `Ready` says that the pods serve these routes, and that `role` is ready. It says nothing about `roleArn`.
                 items:
                   description: One condition of an object, in the form that ACK and `kubectl wait` expect.
                   properties:

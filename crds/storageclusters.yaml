@@ -64,6 +64,368 @@ spec:
                 x-kubernetes-validations:
                 - message: accountId is fixed at creation
                   rule: self == oldSelf
+              affinity:
+                description: Further rules for the placement of the pods, as in a pod. The operator's own rules stay.
+                properties:
+                  nodeAffinity:
+                    description: The Kubernetes nodes that the pods need or prefer.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: What the scheduler prefers.
+                        items:
+                          description: A preference for Kubernetes nodes.
+                          properties:
+                            preference:
+                              description: The preferred nodes.
+                              properties:
+                                matchExpressions:
+                                  description: All of them must hold.
+                                  items:
+                                    description: A condition on one label.
+                                    properties:
+                                      key:
+                                        description: The label.
+                                        type: string
+                                      operator:
+                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: The values to compare with.
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  minItems: 1
+                                  type: array
+                              required:
+                              - matchExpressions
+                              type: object
+                            weight:
+                              description: Its weight.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - preference
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: What a Kubernetes node must fulfil.
+                        properties:
+                          nodeSelectorTerms:
+                            description: One of them must hold.
+                            items:
+                              description: Conditions on the labels of a Kubernetes node.
+                              properties:
+                                matchExpressions:
+                                  description: All of them must hold.
+                                  items:
+                                    description: A condition on one label.
+                                    properties:
+                                      key:
+                                        description: The label.
+                                        type: string
+                                      operator:
+                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: The values to compare with.
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  minItems: 1
+                                  type: array
+                              required:
+                              - matchExpressions
+                              type: object
+                            minItems: 1
+                            type: array
+                        required:
+                        - nodeSelectorTerms
+                        type: object
+                    type: object
+                  podAffinity:
+                    description: The pods that they run beside.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: What the scheduler prefers.
+                        items:
+                          description: A preference about other pods.
+                          properties:
+                            podAffinityTerm:
+                              description: The other pods.
+                              properties:
+                                labelSelector:
+                                  description: Selects the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Conditions that they must fulfil.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      description: Labels that they must have.
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: 'Their namespaces. Absent: this one.'
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            weight:
+                              description: Its weight.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: All of them must hold.
+                        items:
+                          description: Other pods, and what counts as beside them.
+                          properties:
+                            labelSelector:
+                              description: Selects the pods.
+                              properties:
+                                matchExpressions:
+                                  description: Conditions that they must fulfil.
+                                  items:
+                                    description: A condition on one label.
+                                    properties:
+                                      key:
+                                        description: The label.
+                                        type: string
+                                      operator:
+                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: The values to compare with.
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  description: Labels that they must have.
+                                  type: object
+                              type: object
+                            namespaces:
+                              description: 'Their namespaces. Absent: this one.'
+                              items:
+                                type: string
+                              type: array
+                            topologyKey:
+                              description: Kubernetes nodes with the same value of this label count as one place.
+                              minLength: 1
+                              type: string
+                          required:
+                          - labelSelector
+                          - topologyKey
+                          type: object
+                        type: array
+                    type: object
+                  podAntiAffinity:
+                    description: The pods that they run apart from.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: What the scheduler prefers.
+                        items:
+                          description: A preference about other pods.
+                          properties:
+                            podAffinityTerm:
+                              description: The other pods.
+                              properties:
+                                labelSelector:
+                                  description: Selects the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Conditions that they must fulfil.
+                                      items:
+                                        description: A condition on one label.
+                                        properties:
+                                          key:
+                                            description: The label.
+                                            type: string
+                                          operator:
+                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            - Gt
+                                            - Lt
+                                            type: string
+                                          values:
+                                            description: The values to compare with.
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      description: Labels that they must have.
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: 'Their namespaces. Absent: this one.'
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            weight:
+                              description: Its weight.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: All of them must hold.
+                        items:
+                          description: Other pods, and what counts as beside them.
+                          properties:
+                            labelSelector:
+                              description: Selects the pods.
+                              properties:
+                                matchExpressions:
+                                  description: Conditions that they must fulfil.
+                                  items:
+                                    description: A condition on one label.
+                                    properties:
+                                      key:
+                                        description: The label.
+                                        type: string
+                                      operator:
+                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        - Gt
+                                        - Lt
+                                        type: string
+                                      values:
+                                        description: The values to compare with.
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  description: Labels that they must have.
+                                  type: object
+                              type: object
+                            namespaces:
+                              description: 'Their namespaces. Absent: this one.'
+                              items:
+                                type: string
+                              type: array
+                            topologyKey:
+                              description: Kubernetes nodes with the same value of this label count as one place.
+                              minLength: 1
+                              type: string
+                          required:
+                          - labelSelector
+                          - topologyKey
+                          type: object
+                        type: array
+                    type: object
+                type: object
               audit:
                 description: 'The audit log. Absent: none.'
                 properties:
@@ -499,6 +861,38 @@ spec:
                 x-kubernetes-list-map-keys:
                 - namespace
                 x-kubernetes-list-type: map
+              identityProviders:
+                description: The OpenID Connect providers that a `Role` may trust, such as for the users of a `RestGateway`.
+                items:
+                  description: An OpenID Connect provider of a storage cluster.
+                  properties:
+                    clientIDs:
+                      description: The audiences whose tokens are accepted.
+                      items:
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      maxItems: 100
+                      minItems: 1
+                      type: array
+                    keys:
+                      description: 'Its public keys, as a JSON Web Key Set. Absent: the storage nodes fetch them, and restart one at a time to learn the URL.'
+                      maxLength: 65536
+                      type: string
+                    url:
+                      description: The issuer of its tokens.
+                      maxLength: 255
+                      pattern: ^https://[^\s,?#]+$
+                      type: string
+                  required:
+                  - clientIDs
+                  - url
+                  type: object
+                maxItems: 20
+                type: array
+                x-kubernetes-list-map-keys:
+                - url
+                x-kubernetes-list-type: map
               image:
                 description: 'Image of the storage nodes. Absent: the image of the operator''s version. A change restarts one node at a time.'
                 type: string
@@ -509,6 +903,23 @@ spec:
                 - IfNotPresent
                 - Never
                 type: string
+              lineage:
+                description: 'The lost clusters in the backup store that this one follows. Absent: those with its namespace and name, and it restores none.'
+                properties:
+                  name:
+                    description: The name, such as `shop-production`. Give each environment its own.
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  restoreLatest:
+                    description: |-
+                      A new cluster restores the latest cluster of the lineage, or starts empty if there is none. If the store is unreadable, damaged
+                      or ambiguous, it waits. Absent: false.
+                    type: boolean
+                required:
+                - name
+                type: object
               logFilter:
                 description: Log filter of the storage nodes at start, as in `RUST_LOG`.
                 type: string
@@ -664,8 +1075,8 @@ spec:
                 type: boolean
               reconciliation:
                 description: |-
-                  How far the manifests of Tables are the truth. `strict`: the operator resets a setting whose field is removed, and a Table whose
-                  table has vanished waits for a decision. Absent, or `lenient`: the setting stays, and the operator creates a new table.
+                  How far the manifests are the truth. `strict`: the operator resets a setting whose field is removed from a Table, and waits for a
+                  decision if a table or a predecessor's data is lost. Absent, or `lenient`: the setting stays, and the operator creates new tables.
                 enum:
                 - lenient
                 - strict
@@ -854,6 +1265,8 @@ spec:
               rule: self.racks.size() * self.nodesPerRack != 2
             - message: 'audit.destination: store needs spec.backup'
               rule: '!has(self.audit) || !has(self.audit.destination) || self.audit.destination != ''store'' || has(self.backup)'
+            - message: 'lineage: needs spec.backup'
+              rule: '!has(self.lineage) || has(self.backup)'
             - message: 'encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account'
               rule: '!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) || self.backup.serviceAccountName == self.encryption.serviceAccountName'
           status:
@@ -943,6 +1356,88 @@ spec:
               image:
                 description: Image in the present template of the pods.
                 type: string
+              lineage:
+                description: How the cluster stands to the earlier clusters in its backup store.
+                properties:
+                  clusterId:
+                    description: The cluster that this status is about.
+                    type: string
+                  loss:
+                    description: Which data of its predecessors the cluster lacks. The condition `DataLost` shows it.
+                    type: string
+                  obsoleteRestore:
+                    description: A `spec.restore` that an earlier cluster has carried out already.
+                    properties:
+                      location:
+                        description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                        maxLength: 1024
+                        minLength: 8
+                        pattern: ^(s3|gs|az|file)://[^\s]+$
+                        type: string
+                      restoreDateTime:
+                        description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                        format: date-time
+                        type: string
+                    required:
+                    - location
+                    type: object
+                  phase:
+                    description: |-
+                      `Searching`: a new cluster looks for predecessors, or waits for a decision. `Unrecorded`: the same for a cluster that serves
+                      already. `Restoring`: Tables wait for its restore. `Provisional`: it serves, but has not replaced its predecessors.
+                      `Established`: it is the latest of its lineage.
+                    enum:
+                    - Searching
+                    - Unrecorded
+                    - Restoring
+                    - Provisional
+                    - Established
+                    type: string
+                  predecessors:
+                    description: The folders of the earlier clusters.
+                    items:
+                      description: The folder of an earlier cluster, as it was when this one began.
+                      properties:
+                        folder:
+                          description: The name of the folder in the backup store.
+                          type: string
+                        lastMarker:
+                          description: The number of its newest marker. A greater one shows that the earlier cluster has gone on writing.
+                          format: int64
+                          type: integer
+                      required:
+                      - folder
+                      - lastMarker
+                      type: object
+                    type: array
+                  problem:
+                    description: Why the operator cannot read or write the records in the backup store.
+                    type: string
+                  restore:
+                    description: The restore that the operator has chosen.
+                    properties:
+                      location:
+                        description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                        maxLength: 1024
+                        minLength: 8
+                        pattern: ^(s3|gs|az|file)://[^\s]+$
+                        type: string
+                      restoreDateTime:
+                        description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                        format: date-time
+                        type: string
+                    required:
+                    - location
+                    type: object
+                  unrelated:
+                    description: The folders that named no owner when this cluster began. They do not hold up its successors.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - clusterId
+                - phase
+                type: object
               nodes:
                 default: 0
                 description: Number of storage nodes that the spec asks for, with those that `spec.autoscaling` has added.

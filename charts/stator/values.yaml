@@ -31,6 +31,9 @@ pods:
   env: []
   # Leave user and group ids to the platform, also in sidecars. OpenShift needs this. The platform must assign an `fsGroup`.
   platformUserIds: false
+  # Give each container of a cluster, worker or sidecar the CPU and memory limits that it lacks: twice its request or more. A
+  # ResourceQuota on limits needs this, and so does a LimitRange with small defaults.
+  defaultLimits: false
   # Whether pods and sidecars also listen on IPv6. Default: they do if the operator's pod has an IPv6 address.
   # ipv6: false
 

@@ -3,9 +3,11 @@
 //! They build JSON and not k8s-openapi's structs, because server-side apply must send exactly the fields that the operator
 //! owns. A test reads each object into its struct and back, which finds misspelt fields.
 
+mod affinity;
 mod backup_store;
 pub mod dax;
 pub mod identity;
+mod limits;
 mod pod_template;
 pub mod secrets;
 pub mod security;
@@ -195,6 +197,11 @@ pub(crate) fn probes() -> Value {
         "livenessProbe": {"httpGet": get("/livez"), "periodSeconds": 10, "failureThreshold": 6, "timeoutSeconds": 5},
         "readinessProbe": {"httpGet": get("/readyz"), "periodSeconds": 2, "failureThreshold": 2, "timeoutSeconds": 2},
     })
+}
+
+/// Keeps a deleted pod serving for a moment, because its Service goes on sending connections until every kube node knows.
+pub(crate) fn pause_before_stop() -> Value {
+    json!({"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}})
 }
 
 /// The `given` resources, completed by `requests` where they name neither a request nor a limit.

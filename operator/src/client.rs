@@ -8,8 +8,9 @@ use std::{
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use futures::StreamExt as _;
 use http::{Method, Request, Response};
-use http_body_util::{BodyExt as _, Either, Full};
+use http_body_util::{BodyExt as _, Either, Full, StreamBody, combinators::UnsyncBoxBody};
 use kube::{
     Client,
     client::{Body, ClientBuilder},
@@ -22,11 +23,14 @@ use crate::{leadership::Leadership, metrics::Metrics};
 /// How long a call may take, its whole answer included. On a connection that was silently dropped no answer ever comes.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The server ends a watch after this many seconds, and the client gives it up five seconds later. So changes arrive at most
-/// this late after a connection was silently dropped. Objects that are known are checked at their own intervals meanwhile.
-const WATCH_SECONDS: u32 = 25;
+/// The server ends a watch after this many seconds. The client allows no more.
+const WATCH_SECONDS: u32 = 290;
 
-/// Returns the settings for a watch. Its short timeout reveals a connection that was silently dropped.
+/// The server sends a bookmark every minute, so a watch that is silent for this long has lost its connection. It then resumes where
+/// it was. Objects that are known are checked at their own intervals meanwhile.
+const WATCH_SILENCE_MAX: Duration = Duration::from_secs(75);
+
+/// Returns the settings for a watch.
 pub fn watch_config() -> watcher::Config {
     watcher::Config::default().timeout(WATCH_SECONDS)
 }
@@ -74,7 +78,7 @@ pub struct Limited<S> {
     leadership: Option<Leadership>,
 }
 
-type Answer<B> = Response<Either<B, Full<Bytes>>>;
+type Answer = Response<Either<UnsyncBoxBody<Bytes, BoxError>, Full<Bytes>>>;
 
 impl<S, B> Service<Request<Body>> for Limited<S>
 where
@@ -84,9 +88,9 @@ where
     B: http_body::Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    type Response = Answer<B>;
+    type Response = Answer;
     type Error = BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Answer<B>, BoxError>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Answer, BoxError>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         self.inner.poll_ready(context).map_err(Into::into)
@@ -107,9 +111,8 @@ where
         Box::pin(async move {
             let whole = async {
                 let (parts, body) = answer.await.map_err(Into::into)?.into_parts();
-                // A watch sends its answer bit by bit, and the watcher has a timeout of its own.
                 let body = if streams {
-                    Either::Left(body)
+                    Either::Left(until_silence(body))
                 } else {
                     let body = body.collect().await.map_err(Into::into)?;
                     Either::Right(Full::new(body.to_bytes()))
@@ -124,6 +127,20 @@ where
     }
 }
 
+/// Ends the answer of a watch, which comes bit by bit, after [`WATCH_SILENCE_MAX`] without a frame.
+fn until_silence<B>(body: B) -> UnsyncBoxBody<Bytes, BoxError>
+where
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+{
+    let body: UnsyncBoxBody<Bytes, BoxError> = body.map_err(Into::into).boxed_unsync();
+    let frames = futures::stream::unfold(body, |mut body| async move {
+        let frame = tokio::time::timeout(WATCH_SILENCE_MAX, body.frame()).await.ok()??;
+        Some((frame, body))
+    });
+    StreamBody::new(frames.fuse()).boxed_unsync()
+}
+
 fn is_watch(uri: &http::Uri) -> bool {
     let query = uri.query().unwrap_or_default();
     query.split('&').any(|pair| matches!(pair, "watch=true" | "watch=1"))
@@ -132,7 +149,7 @@ fn is_watch(uri: &http::Uri) -> bool {
 #[cfg(test)]
 mod tests {
     use futures::future::pending;
-    use http_body_util::{Empty, StreamBody};
+    use http_body_util::Empty;
     use tokio::time::Instant;
     use tower::{ServiceExt as _, service_fn};
 
@@ -164,14 +181,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn half_an_answer_is_none_but_a_watch_goes_on() {
+    async fn half_an_answer_is_none_but_a_watch_goes_on_until_a_bookmark_is_missing() {
         let half =
             service_fn(|_: Request<Body>| async { Ok::<_, BoxError>(Response::new(silence())) });
         let service = Limits::default().layer(half);
         let answer = service.clone().oneshot(request(Method::GET, "limit=5"));
         assert!(answer.await.is_err());
         let watch = service.oneshot(request(Method::GET, "watch=true"));
-        assert!(watch.await.is_ok());
+        let (watch, start) = (watch.await.unwrap(), Instant::now());
+        assert!(watch.into_body().collect().await.is_ok(), "an error would list everything anew");
+        assert_eq!(start.elapsed(), WATCH_SILENCE_MAX);
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,12 +16,14 @@ mod encryption;
 pub mod global_table;
 mod guests;
 mod lanes;
+mod lineage;
 pub mod migration;
 mod placement;
 mod replacement;
 mod replication;
 mod report;
 mod resize;
+mod rest;
 pub mod rest_gateway;
 pub mod scheduled_backup;
 mod scope;
@@ -217,19 +219,37 @@ impl Starter {
     fn clusters(&self) {
         let Self { context, tasks, .. } = self;
         let children = watch_config().labels(CHILDREN);
-        let clusters =
-            self.controller::<StorageCluster>().owns(self.api::<StatefulSet>(), children.clone());
+        let (sets, owners) = (self.api::<StatefulSet>(), self.owners::<StorageCluster>());
+        let clusters = self.controller::<StorageCluster>().watches(sets, children.clone(), owners);
         run(clusters, context, tasks, storage_cluster::reconcile);
 
-        let caches = self.controller::<DaxCluster>().owns(self.api::<StatefulSet>(), children);
-        let known = caches.store();
+        let (sets, owners) = (self.api::<StatefulSet>(), self.owners::<DaxCluster>());
+        let caches = self.controller::<DaxCluster>().watches(sets, children, owners);
+        let (known, shared) = (caches.store(), Arc::clone(context));
         let caches = caches.watches(
             self.api::<DeserializeGuard<StorageCluster>>(),
             watch_config(),
             // Caches hibernate and wake with their storage cluster.
-            move |cluster| neighbours(&known, cluster.meta()),
+            move |cluster| {
+                shared.rests.caches.wake(cluster.meta().namespace.as_deref());
+                neighbours(&known, cluster.meta())
+            },
         );
         run(caches, context, tasks, dax_cluster::reconcile);
+        rest::follow_services(self.api(), context, tasks);
+    }
+
+    /// Maps a StatefulSet that has changed to its owner of the kind `K`, whose next reconcile is then whole.
+    fn owners<K: Reported + 'static>(
+        &self,
+    ) -> impl Fn(StatefulSet) -> Option<ObjectRef<DeserializeGuard<K>>> + Send + Sync + use<K> {
+        let context = Arc::clone(&self.context);
+        move |set| {
+            let ObjectMeta { namespace, owner_references, .. } = set.metadata;
+            let owner = owner_references?.into_iter().find(|owner| owner.kind == K::KIND)?;
+            context.rests.wake(namespace.as_deref());
+            Some(ObjectRef::new(&owner.name).within(&namespace?))
+        }
     }
 
     fn backups(&self) {

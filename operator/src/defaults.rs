@@ -58,6 +58,8 @@ pub struct PodDefaults {
     pub env: Vec<Map<String, Value>>,
     /// Whether admission assigns user and group ids, as on OpenShift.
     pub platform_user_ids: bool,
+    /// Whether a container gets limits for processor time and memory where it has none.
+    pub default_limits: bool,
     /// Whether pods also listen on IPv6. `None` leaves it to [`Self::detect_ipv6`].
     pub ipv6: Option<bool>,
 }

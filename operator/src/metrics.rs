@@ -22,6 +22,8 @@ pub const DEGRADED_OBJECTS: &str = "degraded_objects";
 pub const STORAGE_CLUSTER_AVAILABLE: &str = "storage_cluster_available";
 /// 1 for each Table with the condition `DataLost`.
 pub const TABLE_DATA_LOST: &str = "table_data_lost";
+/// 1 for each storage cluster with the condition `DataLost`.
+pub const STORAGE_CLUSTER_DATA_LOST: &str = "storage_cluster_data_lost";
 /// When the last good backup of a schedule was made.
 pub const LAST_GOOD_BACKUP: &str = "last_good_backup_timestamp";
 /// 1 while this operator leads, else 0.
@@ -103,6 +105,8 @@ pub struct Metrics {
     pub available: Family<ClusterLabels, Gauge>,
     /// 1 for each Table with the condition `DataLost`.
     pub lost_tables: Family<TableLabels, Gauge>,
+    /// 1 for each storage cluster with the condition `DataLost`.
+    pub lost_clusters: Family<ClusterLabels, Gauge>,
     /// In seconds since 1970.
     pub last_good_backups: Family<ScheduleLabels, Gauge>,
     /// 1 while this operator leads, else 0.
@@ -122,6 +126,7 @@ impl Default for Metrics {
             degraded: Family::default(),
             available: Family::default(),
             lost_tables: Family::default(),
+            lost_clusters: Family::default(),
             last_good_backups: Family::default(),
             leading: Gauge::default(),
         }
@@ -168,6 +173,11 @@ impl Metrics {
             TABLE_DATA_LOST,
             "1 while a Table's table has vanished, and nobody has restored it or accepted the loss",
             self.lost_tables.clone(),
+        );
+        registry.register(
+            STORAGE_CLUSTER_DATA_LOST,
+            "1 while a storage cluster lacks data of its predecessor, and nobody has restored it or accepted the loss",
+            self.lost_clusters.clone(),
         );
         registry.register(LEADING, "1 while this operator holds the lease", self.leading.clone());
     }

@@ -318,6 +318,16 @@ impl DaxNames {
         format!("{}-dax-sidecar", self.cluster)
     }
 
+    /// The same in a guest's namespace. The dot keeps it apart from the guest's own caches.
+    pub fn guest_settings(&self) -> String {
+        format!("{}.{}", self.namespace, self.sidecar_settings())
+    }
+
+    /// The ConfigMap in a guest's namespace with the CA of the certificate that clients see.
+    pub fn guest_authority(&self) -> String {
+        format!("{}.{}", self.namespace, self.ca_secret())
+    }
+
     /// The Lease by which the cache nodes find their primary. The service account, the role and the role binding that a pod needs
     /// for it have the same name.
     pub fn lease(&self) -> String {

@@ -18,6 +18,7 @@ pub mod grace;
 pub mod guests;
 pub mod hibernation;
 pub mod kube_nodes;
+pub mod lineage;
 pub mod memory;
 pub mod placement;
 pub mod progress;
@@ -263,6 +264,7 @@ pub fn paused(before: &[Condition]) -> Vec<Condition> {
     ];
     conditions.extend(kept(condition::HIBERNATED));
     conditions.extend(kept(condition::STALLED));
+    conditions.extend(kept(condition::DATA_LOST));
     conditions.extend(kept(condition::ENCRYPTED));
     conditions.extend(kept(condition::SPREAD_RELAXED));
     conditions

@@ -21,6 +21,7 @@ use crate::{
     plan::{
         access::Call,
         backup::{BackupCopy, ServiceBackup},
+        lineage::{Folder, Origin, conclusion::Progress, search::Preview},
         restore::RestoreReport,
         storage_cluster::{ClusterView, ReturningCluster},
         table_changes::{ServiceTable, TableChange},
@@ -156,6 +157,17 @@ pub trait AdminService: Send + Sync {
         location: &'a str,
         time: Option<Timestamp>,
     ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>>;
+    /// The folders of all clusters in the backup store.
+    fn folders(&self) -> BoxFuture<'_, Result<Vec<Folder>, ServiceError>>;
+    /// Writes `origin` into the cluster's own folder.
+    fn record_origin<'a>(&'a self, origin: &'a Origin) -> BoxFuture<'a, Result<(), ServiceError>>;
+    /// What [`Self::restore_cluster`] without a time would do.
+    fn preview_restore<'a>(
+        &'a self,
+        location: &'a str,
+    ) -> BoxFuture<'a, Result<Preview, ServiceError>>;
+    /// How far the tables of [`Self::restore_cluster`] are.
+    fn restore_progress(&self) -> BoxFuture<'_, Result<Progress, ServiceError>>;
     /// What the restore of this table has done; nothing when the storage nodes do not know it. With `compare` they also read the new
     /// table, which takes a while.
     fn restored<'a>(

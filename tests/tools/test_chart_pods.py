@@ -43,3 +43,13 @@ def test_new_defaults_restart_the_operator_and_a_new_git_revision_does_not(tmp_p
     first = template_with("Chart.yaml", {"version": "1.0.0+aaa"})
     assert template_with("Chart.yaml", {"version": "1.0.0+bbb"}) == first
     assert template_with("values.yaml", {"pods": {"ipv6": False}}) != first
+
+
+def test_default_limits_reach_the_operator_and_several_operators_get_a_budget() -> None:
+    def objects(values: dict[str, object]) -> dict[str, dict]:
+        return {each["kind"]: each for each in yaml.safe_load_all(helm_template(values).stdout) if each}
+
+    assert "PodDisruptionBudget" not in objects({})
+    rendered = objects({"pods": {"defaultLimits": True}, "operator": {"replicas": 2}})
+    assert yaml.safe_load(rendered["ConfigMap"]["data"]["defaults.yaml"])["pods"]["defaultLimits"] is True
+    assert rendered["PodDisruptionBudget"]["spec"]["selector"] == rendered["Deployment"]["spec"]["selector"]

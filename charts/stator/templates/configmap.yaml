@@ -27,6 +27,9 @@ data:
     clusterDomain: {{ quote . }}
     {{- end }}
     {{- $pods := .Values.pods | default dict }}
+    {{- if not $pods.defaultLimits }}
+    {{- $pods = omit $pods "defaultLimits" }}
+    {{- end }}
     {{- if or (values $pods | compact) (hasKey $pods "ipv6") }}
     pods: {{ toJson $pods }}
     {{- end }}

@@ -63,9 +63,10 @@
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, create, patch]
+  # A watch reports a Service that has changed, so that the operator need not read them all in each resync.
   - apiGroups: [""]
     resources: [services]
-    verbs: [get, create, patch]
+    verbs: [get, list, watch, create, patch]
   # The list of storage nodes, and the settings that sidecars take from their DaxCluster.
   - apiGroups: [""]
     resources: [configmaps]

@@ -49,12 +49,34 @@ pub fn children(
     let mut children =
         vec![builder.headless_service(), builder.client_service(), builder.disruption_budget()];
     children.extend(builder.election());
-    children.push(builder.network_policy().wanted_if(defaults.network_policies));
+    children.push(builder.network_policy(&upstream.guests).wanted_if(defaults.network_policies));
     let replicas = if upstream.is_hibernating { 0 } else { cluster.spec.replicas };
     children.push(builder.stateful_set(replicas, pod::pod(cluster, upstream, defaults)?, defaults));
     // Last, because the cache does not need it: a ClusterRole of 0.1 does not allow it.
     let settings = settings::of_sidecars(cluster, upstream)?;
     children.push(builder.child(CONFIG_MAP, builder.names.sidecar_settings(), settings));
+    Ok(children)
+}
+
+/// The ConfigMaps that the sidecars of guests read. A guest's pods cannot mount the Secret with the `authority`.
+///
+/// # Errors
+///
+/// [`DaxError::BadValue`] names the field.
+pub fn guest_children(
+    cluster: &DaxCluster,
+    upstream: &ResolvedUpstream,
+    authority: Option<&str>,
+) -> Result<Vec<Child>, DaxError> {
+    let (names, labels) = (DaxNames::of(cluster), labels("client", &[]));
+    let mut maps = vec![(names.guest_settings(), settings::of_sidecars(cluster, upstream)?)];
+    maps.extend(authority.map(|it| (names.guest_authority(), json!({"data": {"ca.crt": it}}))));
+    let mut children = Vec::new();
+    for guest in &upstream.guests {
+        for (name, content) in maps.iter().cloned() {
+            children.push(Child::new(CONFIG_MAP, guest, name, None, &labels, content));
+        }
+    }
     Ok(children)
 }
 
@@ -150,7 +172,11 @@ impl<'a> Builder<'a> {
         ]
     }
 
-    fn network_policy(&self) -> Child {
+    fn network_policy(&self, guests: &[String]) -> Child {
+        let guest = |namespace| json!({"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}});
+        let clients = Vec::from_iter(
+            [json!({"podSelector": {}})].into_iter().chain(guests.iter().map(guest)),
+        );
         let selector = self.selector();
         let port = |number: u16| json!({"port": number, "protocol": "TCP"});
         self.child(
@@ -160,8 +186,8 @@ impl<'a> Builder<'a> {
                 "podSelector": {"matchLabels": selector},
                 "policyTypes": ["Ingress"],
                 "ingress": [
-                    // Clients of the same namespace. Policies add up: a user lets others in by a policy of his own.
-                    {"from": [{"podSelector": {}}], "ports": [port(DAX_PORT), port(DAX_TLS_PORT)]},
+                    // Clients of the same namespace, and of guests. Policies add up: a user lets others in by a policy of his own.
+                    {"from": clients, "ports": [port(DAX_PORT), port(DAX_TLS_PORT)]},
                     // Metrics, for Prometheus and for the console of the storage nodes.
                     {"ports": [port(DAX_OPS_PORT)]},
                     {"from": [{"podSelector": {"matchLabels": selector}}], "ports": [port(DAX_PEER_PORT)]},

@@ -142,9 +142,9 @@ impl Identity {
         Request { cluster, account: service_account(pod).to_owned(), role: self.role.clone() }
     }
 
-    /// Whether the cluster is in another namespace, whose caches the pod cannot use.
-    pub(super) fn is_guest(&self) -> bool {
-        self.is_guest
+    /// The namespace of the cluster, if the pod is its guest.
+    pub(super) fn host(&self) -> Option<&str> {
+        self.is_guest.then_some(self.names.namespace.as_str())
     }
 
     /// The name of the ConfigMap with the cluster's settings.

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{
     NONROOT, container_security_context, extend,
     identity::{IDENTITY_ANNOTATION, Identity, Lookups, additions, mark_without_grant},
+    limits::with_limits,
     secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
 };
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     names::{DAX_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames},
 };
 
-/// Requests a cache. The value names the DaxCluster of the same namespace; `false` requests none.
+/// Requests a cache. The value names the DaxCluster: `NAME` in the same namespace, or `NAMESPACE/NAME` for a guest; `false` requests none.
 pub const SIDECAR_ANNOTATION: &str = "stator.dev/dax-sidecar";
 /// Names the Secret with the application's access key. Default: the pod's role, or else the root key of the storage cluster of that name.
 pub const CREDENTIALS_ANNOTATION: &str = "stator.dev/dax-sidecar-credentials";
@@ -86,10 +87,34 @@ pub fn inject(pod: &Pod, namespace: &str, defaults: &Defaults, lookups: &Lookups
     }
 }
 
-/// The DaxCluster that the pod names, if the name is valid.
-pub fn requested_cache(pod: &Pod) -> Option<&str> {
-    annotation(pod, SIDECAR_ANNOTATION)
-        .filter(|text| *text != "false" && name(SIDECAR_ANNOTATION, text, "a DaxCluster").is_ok())
+/// The DaxCluster that a pod of `namespace` names, if it may.
+pub fn requested_cache(pod: &Pod, namespace: &str) -> Option<DaxNames> {
+    let text = annotation(pod, SIDECAR_ANNOTATION).filter(|text| *text != "false")?;
+    cache_names(text, namespace, Identity::read(pod, namespace).ok()?.as_ref()).ok()
+}
+
+/// Resolves the annotation. Only a guest's identity leads into another namespace, because the sidecar would otherwise need a key.
+fn cache_names(
+    text: &str,
+    namespace: &str,
+    identity: Option<&Identity>,
+) -> Result<DaxNames, String> {
+    let (namespace, cluster) = match (text.split_once('/'), identity.and_then(Identity::host)) {
+        (None, None) => (namespace, text),
+        (Some((named, cluster)), Some(host)) if named == host => (host, cluster),
+        (_, Some(host)) => {
+            return Err(format!(
+                "{SIDECAR_ANNOTATION}: a guest names a cache of its host, as {host}/NAME"
+            ));
+        }
+        (Some((named, _)), None) => {
+            return Err(format!(
+                "{SIDECAR_ANNOTATION}: a cache of another namespace needs {IDENTITY_ANNOTATION}: {named}/NAME"
+            ));
+        }
+    };
+    let cluster = name(SIDECAR_ANNOTATION, cluster, "a DaxCluster")?;
+    Ok(DaxNames { cluster: cluster.to_owned(), namespace: namespace.to_owned() })
 }
 
 fn operations(
@@ -120,18 +145,14 @@ fn operations(
         }
         return Ok(operations);
     };
-    if identity.as_ref().is_some_and(Identity::is_guest) {
-        return Err(format!(
-            "{SIDECAR_ANNOTATION}: a guest of a StorageCluster cannot have a sidecar"
-        ));
-    }
     if spec.host_network == Some(true) {
         return Err(format!(
             "{SIDECAR_ANNOTATION}: a pod with hostNetwork shares its loopback interface with the whole node"
         ));
     }
-    let mut request = Request::read(pod, cluster, namespace)?;
-    request.authority = request.authority.or(lookups.cache_authority.as_deref());
+    let cluster = cache_names(cluster, namespace, identity.as_ref())?;
+    let is_guest = identity.as_ref().and_then(Identity::host).is_some();
+    let request = Request::read(pod, cluster, is_guest, lookups)?;
     let (mut container, own_volumes) = request.container(defaults);
     if let Some(identity) = &identity {
         if annotation(pod, CREDENTIALS_ANNOTATION).is_some() {
@@ -158,27 +179,43 @@ fn has_sidecar(spec: &PodSpec) -> bool {
 }
 
 /// The annotations of a pod, checked.
-struct Request<'a> {
+struct Request {
     cluster: DaxNames,
+    /// ConfigMap with the cluster's settings.
+    settings: String,
     /// Secret with the application's access key.
     credentials: String,
-    /// Secret with the authority that the sidecar verifies the cluster against.
-    authority: Option<&'a str>,
+    /// The source of the volume with the authority that the sidecar verifies the cluster against.
+    authority: Option<Value>,
     memory_bytes: i128,
     /// The container's requests and limits.
     resources: Value,
 }
 
-impl<'a> Request<'a> {
-    fn read(pod: &'a Pod, cluster: &str, namespace: &str) -> Result<Self, String> {
-        let cluster = name(SIDECAR_ANNOTATION, cluster, "a DaxCluster")?;
+impl Request {
+    fn read(
+        pod: &Pod,
+        cluster: DaxNames,
+        is_guest: bool,
+        lookups: &Lookups,
+    ) -> Result<Self, String> {
         let credentials = match annotation(pod, CREDENTIALS_ANNOTATION) {
             Some(given) => name(CREDENTIALS_ANNOTATION, given, "a Secret")?.to_owned(),
-            None => format!("{cluster}-root"),
+            None => format!("{}-root", cluster.cluster),
         };
         let authority = annotation(pod, CA_ANNOTATION)
             .map(|given| name(CA_ANNOTATION, given, "a Secret"))
             .transpose()?;
+        // The certificate alone: a Secret may hold a private key.
+        let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
+        let authority = match (authority, lookups.cache_authority.as_deref()) {
+            (None, Some(_)) if is_guest => {
+                Some(json!({"configMap": {"name": cluster.guest_authority(), "items": items}}))
+            }
+            (given, found) => {
+                given.or(found).map(|it| json!({"secret": {"secretName": it, "items": items}}))
+            }
+        };
         let memory = annotation(pod, MEMORY_ANNOTATION).unwrap_or(MEMORY_DEFAULT);
         let memory_bytes = quantity(memory)
             .map(|thousandths| thousandths / 1_000)
@@ -188,9 +225,9 @@ impl<'a> Request<'a> {
                     "{MEMORY_ANNOTATION}: {memory:?} is not a quantity of bytes from 1Mi to 1Ti"
                 )
             })?;
-        let cluster = DaxNames { cluster: cluster.to_owned(), namespace: namespace.to_owned() };
+        let settings = if is_guest { cluster.guest_settings() } else { cluster.sidecar_settings() };
         let resources = resources(pod, memory_bytes)?;
-        Ok(Self { cluster, credentials, authority, memory_bytes, resources })
+        Ok(Self { cluster, settings, credentials, authority, memory_bytes, resources })
     }
 
     /// The sidecar and its volumes.
@@ -206,15 +243,14 @@ impl<'a> Request<'a> {
             "--data-dir=/data".to_owned(),
             format!("--cache-size-bytes={}", self.memory_bytes),
         ];
-        if let Some(secret) = self.authority {
+        if let Some(mut source) = self.authority.clone() {
             let volume = format!("{CONTAINER}-ca");
             args.push("--cluster-ca-file=/etc/stator/ca/ca.crt".to_owned());
             mounts.push(json!({"name": volume, "mountPath": "/etc/stator/ca", "readOnly": true}));
-            // The certificate alone: the Secret may hold a private key.
-            let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-            volumes.push(json!({"name": volume, "secret": {"secretName": secret, "items": items}}));
+            extend(&mut source, json!({"name": volume}));
+            volumes.push(source);
         }
-        let settings = self.cluster.sidecar_settings();
+        let least = json!({"cpu": "1", "memory": format!("{}Mi", request_mebibytes(self.memory_bytes) * 2)});
         let container = json!({
             "name": CONTAINER,
             "image": defaults.dax_proxy_image,
@@ -225,22 +261,27 @@ impl<'a> Request<'a> {
             "args": args,
             "env": [key(ACCESS_KEY_ID), key(SECRET_ACCESS_KEY)],
             // Optional, so that an application never waits for the operator.
-            "envFrom": [{"configMapRef": {"name": settings, "optional": true}}],
+            "envFrom": [{"configMapRef": {"name": self.settings, "optional": true}}],
             "ports": [{"name": "stator-dax-ops", "containerPort": OPS_PORT, "protocol": "TCP"}],
             // The application starts when its cache listens. Later the pod is ready whether or not the cluster answers.
             "startupProbe": {"httpGet": live, "periodSeconds": 1, "failureThreshold": 90, "timeoutSeconds": 2},
             "livenessProbe": {"httpGet": live, "periodSeconds": 10, "failureThreshold": 6, "timeoutSeconds": 5},
             "securityContext": security_context(defaults),
-            "resources": self.resources,
+            "resources": with_limits(self.resources.clone(), &least, &defaults.pods),
             "volumeMounts": mounts,
         });
         (container, volumes)
     }
 }
 
+/// The memory of a sidecar with a full cache of `cache_bytes`.
+fn request_mebibytes(cache_bytes: i128) -> i128 {
+    (cache_bytes >> 20) * 5 / 4 + 32
+}
+
 /// The requests that fit a cache of `cache_bytes`, changed by the pod's annotations.
 fn resources(pod: &Pod, cache_bytes: i128) -> Result<Value, String> {
-    let mebibytes = (cache_bytes >> 20) * 5 / 4 + 32;
+    let mebibytes = request_mebibytes(cache_bytes);
     let requests =
         BTreeMap::from([("cpu", "10m".to_owned()), ("memory", format!("{mebibytes}Mi"))]);
     let mut resources = BTreeMap::from([("requests", requests)]);

@@ -7,9 +7,9 @@ use stator_admin_api::REPLICATION_PORT;
 
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
-    TERMINATION_MESSAGES, backup_store, client_service_content, container_security_context, extend,
-    labels, owner, pod_security_context, pod_template::PodTemplate, probes, security,
-    with_requests,
+    TERMINATION_MESSAGES, affinity::with_given, backup_store, client_service_content,
+    container_security_context, extend, labels, limits::with_limits, owner, pause_before_stop,
+    pod_security_context, pod_template::PodTemplate, probes, security, with_requests,
 };
 use crate::{
     crd::{StorageCluster, storage_cluster::Rack},
@@ -266,7 +266,7 @@ impl<'a> Builder<'a> {
             "securityContext": pod_security_context(self.defaults, spec.pod_security_context.as_ref()),
             // A node that stops moves its leaders away and finishes the requests that it has accepted.
             "terminationGracePeriodSeconds": 60,
-            "affinity": self.affinity(rack),
+            "affinity": with_given(self.affinity(rack), spec.affinity.as_ref()),
             "containers": [self.container(rack)],
             "volumes": [
                 {"name": "credentials", "secret": {"secretName": self.names.credentials_secret(), "defaultMode": 0o440}},
@@ -339,7 +339,12 @@ impl<'a> Builder<'a> {
         let cpu = if self.standing.spread == Some(Spread::OneKubeNode) { "100m" } else { "250m" };
         let requests = json!({"cpu": cpu, "memory": "512Mi"});
         let resources = with_requests(&spec.resources, &requests);
+        let least = json!({"cpu": "2", "memory": "2Gi"});
+        let resources = with_limits(resources, &least, &self.defaults.pods);
         extend(&mut container, json!({"resources": resources}));
+        if !self.standing.omits_cpu_request {
+            extend(&mut container, pause_before_stop());
+        }
         if let Some(env) = container.get_mut("env").and_then(Value::as_array_mut) {
             env.extend(self.settings());
             if !self.standing.omits_cpu_request {
@@ -357,7 +362,10 @@ impl<'a> Builder<'a> {
         let (quotas, engine) =
             (spec.quotas.clone().unwrap_or_default(), spec.engine.clone().unwrap_or_default());
         let replicates = spec.replication.is_some() || !self.standing.omits_replication_port;
+        let fetched = spec.identity_providers.iter().filter(|provider| provider.keys.is_none());
+        let issuers = Vec::from_iter(fetched.map(|provider| provider.url.as_str())).join(",");
         let all = [
+            ("STATOR_OIDC_ISSUERS", Some(issuers).filter(|issuers| !issuers.is_empty())),
             (
                 REPLICATION_LISTEN,
                 replicates.then(|| self.defaults.pods.listen(REPLICATION_PORT).to_string()),

@@ -10,11 +10,11 @@ use serde_json::{Map, Value, json};
 
 use super::{
     Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, SERVICE_ACCOUNT, TERMINATION_MESSAGES,
-    container_security_context, extend, identity, labels, pod_security_context,
-    pod_template::PodTemplate, probes, with_requests,
+    container_security_context, extend, identity, labels, limits::with_limits, pause_before_stop,
+    pod_security_context, pod_template::PodTemplate, probes, with_requests,
 };
 use crate::{
-    crd::StorageCluster,
+    crd::{StorageCluster, scheduling::Scheduling},
     defaults::Defaults,
     names::{
         STATE_TABLE, StorageNames, WORKER_CLUSTER_LABEL, WORKER_CONTAINER, WORKER_OPS_PORT,
@@ -44,6 +44,8 @@ pub struct Workload {
     pub secrets: Vec<SecretUse>,
     /// The container's `resources`: its requests and limits.
     pub resources: Map<String, Value>,
+    /// Where the pods run.
+    pub scheduling: Option<Scheduling>,
 }
 
 /// The two kinds of workers.
@@ -193,6 +195,8 @@ fn pod(
         volumes.push(json!({"name": name, "secret": source}));
         mounts.push(json!({"name": name, "mountPath": secret_folder(name), "readOnly": true}));
     }
+    let resources = with_requests(&workload.resources, &json!({"cpu": "50m", "memory": "64Mi"}));
+    let least = json!({"cpu": "1", "memory": "1Gi"});
     let mut container = json!({
         "name": WORKER_CONTAINER,
         "image": defaults.worker_image,
@@ -204,12 +208,11 @@ fn pod(
         "securityContext": container_security_context(),
         "terminationMessagePolicy": TERMINATION_MESSAGES,
         "volumeMounts": mounts,
-        "resources": with_requests(&workload.resources, &json!({"cpu": "50m", "memory": "64Mi"})),
+        "resources": with_limits(resources, &least, &defaults.pods),
     });
     extend(&mut container, probes());
     if workload.duty == Duty::Gateway {
-        // The Service goes on sending connections for a moment after a pod's deletion.
-        extend(&mut container, json!({"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}));
+        extend(&mut container, pause_before_stop());
     }
     let mut pod = json!({
         "serviceAccountName": names.deployment(),
@@ -219,6 +222,7 @@ fn pod(
         "containers": [container],
         "volumes": volumes,
     });
+    extend(&mut pod, json!(workload.scheduling));
     if !defaults.image_pull_secrets.is_empty() {
         extend(&mut pod, json!({"imagePullSecrets": defaults.image_pull_secrets}));
     }

@@ -7,7 +7,7 @@ mod keys;
 pub mod pods;
 mod schedule;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Resource as _, ResourceExt as _, api::ObjectMeta};
@@ -32,12 +32,49 @@ use crate::{
     service::{IamService, ServiceError, iam},
 };
 
+use self::discovery::Issuer;
 pub(super) use self::schedule::start;
 
 /// Enough to revoke, create a policy, create a role, attach the one to the other, clean up, unlock the role, and see the result.
 const ROUNDS_MAX: usize = 7;
 /// As long as a session.
 const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
+
+/// What a whole reconcile has read in a namespace whose access equals its manifests.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// For each storage cluster: its IAM, its account, and its entities.
+    clusters: Vec<(Arc<dyn IamService>, String, Entities)>,
+    issuer: Option<Issuer>,
+}
+
+/// As [`reconcile_access`]. In a settled namespace it only checks that IAM and the issuer are unchanged.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn reconcile_watched_access(
+    namespace: &str,
+    context: &Context,
+) -> Result<bool, ReconcileError> {
+    if let Some(seen) = context.rests.access.seen(&whole(namespace), context) {
+        let mut is_unchanged =
+            seen.issuer.is_none() || discovery::issuer(context).await.ok() == seen.issuer;
+        for (iam, account, entities) in &seen.clusters {
+            is_unchanged &=
+                iam::entities(iam.as_ref(), account).await.is_ok_and(|it| it == *entities);
+        }
+        if is_unchanged {
+            return Ok(true);
+        }
+    }
+    Box::pin(reconcile_access(namespace, context)).await
+}
+
+/// Stands for all objects of a namespace.
+fn whole(namespace: &str) -> ObjectMeta {
+    ObjectMeta { namespace: Some(namespace.to_owned()), ..ObjectMeta::default() }
+}
 
 /// Returns whether the namespace must be checked again without a change of its objects.
 ///
@@ -49,6 +86,7 @@ const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
 ///
 /// May be dropped at any await: the next call reads again.
 pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool, ReconcileError> {
+    context.rests.access.begin(&whole(namespace));
     let clusters: Vec<StorageCluster> = context.kubernetes.list(namespace, None).await?;
     let mut is_used = Vec::new();
     for cluster in &clusters {
@@ -67,11 +105,13 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
             .insert(cluster.name_any(), Box::pin(guests::add(cluster, objects, context)).await?);
     }
     // A restore brings entities back whose objects may be gone.
-    let used =
-        clusters.iter().zip(is_used).filter(|(it, is_used)| *is_used || it.spec.restore.is_some());
+    let used = clusters.iter().zip(is_used).filter(|(it, is_used)| {
+        *is_used || is_restored(it) || !it.spec.identity_providers.is_empty()
+    });
     let used: Vec<String> = used.map(|(cluster, _)| cluster.name_any()).collect();
     all.retain(|name, objects| !objects.is_empty() || used.contains(name));
     let (mut reports, mut result) = (grants::Reports::default(), Ok(!all.is_empty()));
+    let mut seen = Some(Seen::default()).filter(|_| !all.is_empty());
     for (name, objects) in &all {
         let cluster = clusters.iter().find(|cluster| cluster.name_any() == *name);
         let mut outcome = match cluster {
@@ -87,9 +127,21 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
         let reported =
             Box::pin(report_all(cluster, objects, &outcome, &mut reports, context)).await;
         result = reported.and(result);
+        // No watch reports that the Secret of an `AccessKey` was deleted to replace the key.
+        let settled = outcome.ok().filter(|it| it.is_settled() && objects.keys.is_empty());
+        seen = seen.zip(settled).zip(cluster).map(|((mut seen, outcome), cluster)| {
+            let account = cluster.spec.account_id.clone();
+            seen.clusters.extend(outcome.iam.map(|iam| (iam, account, outcome.live)));
+            Seen { issuer: outcome.issuer.or(seen.issuer), ..seen }
+        });
     }
     grants::publish(namespace, reports, context);
+    context.rests.access.end(&whole(namespace), seen.filter(|_| result.is_ok()), context);
     result
+}
+
+fn is_restored(cluster: &StorageCluster) -> bool {
+    cluster.spec.restore.is_some() || cluster.status.as_ref().is_some_and(|it| it.restore.is_some())
 }
 
 #[derive(Default)]
@@ -101,6 +153,16 @@ struct Outcome {
     published: BTreeMap<Entity, String>,
     /// Why the pods of a guest lack the cluster's settings, by its namespace.
     unreached: BTreeMap<String, Health>,
+    /// The IAM that has `live`.
+    iam: Option<Arc<dyn IamService>>,
+    /// The issuer whose keys IAM was given.
+    issuer: Option<Issuer>,
+}
+
+impl Outcome {
+    fn is_settled(&self) -> bool {
+        self.unfinished.is_empty() && self.unreached.is_empty() && self.wanted.blocked.is_empty()
+    }
 }
 
 /// The caller reports an error in the status of every object of the cluster.
@@ -128,8 +190,8 @@ async fn converge(
         }
         health
     })?;
-    if objects.is_empty() && live.is_empty() {
-        return Ok(Outcome::default());
+    if objects.is_empty() && live.is_empty() && cluster.spec.identity_providers.is_empty() {
+        return Ok(Outcome { iam: Some(iam), ..Outcome::default() });
     }
     let settings = context.kubernetes.converge(&client_settings(cluster)).await;
     let settings = settings.map(drop).map_err(apply_failed);
@@ -151,7 +213,11 @@ async fn converge(
         outcome.unfinished.entry(user).or_insert(health);
     }
     for (entity, health) in &outcome.unfinished {
-        if !outcome.wanted.entities.contains_key(entity) {
+        if entity.kind == Kind::Provider && health.is_degraded() {
+            let note = format!("the OIDC provider {}: {}", entity.name, health.words().1);
+            let event = EventDraft::warning("ProviderRefused", note);
+            context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
+        } else if !outcome.wanted.entities.contains_key(entity) {
             let note = format!(
                 "{} {} has no object: {}",
                 entity.kind.word(),
@@ -164,7 +230,7 @@ async fn converge(
                 .await;
         }
     }
-    settings.map(|()| outcome)
+    settings.map(|()| Outcome { iam: Some(iam), ..outcome })
 }
 
 /// Plans and calls until nothing is left but what IAM refuses.
@@ -188,12 +254,13 @@ async fn apply(
         }
         outcome.live = iam::entities(iam, account).await?;
     }
-    if let Ok(issuer) = &issuer {
-        let provider = Entity::new(Kind::Provider, &issuer.name);
-        if outcome.live.get(&provider).is_some_and(|live| live.owner.is_some())
-            && let Err(error) = iam
-                .call(&provider.call_by_arn("Put*Keys", account).with("Keys", &issuer.keys))
-                .await
+    outcome.issuer = issuer.ok();
+    let own = outcome.issuer.iter().map(|it| (Entity::new(Kind::Provider, &it.name), &it.keys));
+    let own = own.filter(|(it, _)| outcome.live.get(it).is_some_and(|live| live.owner.is_some()));
+    let given = outcome.wanted.key_sets.iter().map(|(provider, keys)| (provider.clone(), keys));
+    for (provider, keys) in Vec::from_iter(own.chain(given)) {
+        if let Err(error) =
+            iam.call(&provider.call_by_arn("Put*Keys", account).with("Keys", keys)).await
         {
             outcome.unfinished.insert(provider, call_failed(&error));
         }
@@ -313,7 +380,7 @@ async fn report_all(
     if let (Some(cluster), Err(Health::Recoverable { message, .. })) = (cluster, outcome)
         && cluster_state(cluster) == ClusterState::Available
         && objects.is_empty()
-        && cluster.spec.restore.is_none()
+        && !is_restored(cluster)
     {
         tracing::warn!(
             namespace = cluster.namespace(),

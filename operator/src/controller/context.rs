@@ -13,12 +13,13 @@ use parking_lot::Mutex;
 use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
 use super::{
-    access::grants::Reports, lanes::Lanes, report::Reported as _, surroundings, upgrades::Upgrades,
+    access::grants::Reports, lanes::Lanes, lineage::Records, report::Reported as _, rest::Rests,
+    surroundings, upgrades::Upgrades,
 };
 use crate::{
     apply::Kubernetes,
     children::secrets::KeyPair,
-    crd::{ScheduledBackup, StorageCluster, Table, condition::Condition},
+    crd::{DaxCluster, ScheduledBackup, StorageCluster, Table, condition::Condition},
     defaults::Defaults,
     metrics::{ClusterLabels, KindLabels, Metrics, ScheduleLabels, TableLabels},
     names::StorageNames,
@@ -49,6 +50,10 @@ pub struct Context {
     pub(super) access: Mutex<BTreeMap<String, Reports>>,
     /// What Tables have last read about their storage clusters.
     pub(super) surroundings: surroundings::Cache,
+    /// What the last whole reconcile of each cluster, and of access, has read.
+    pub(super) rests: Rests,
+    /// What the backup stores were last told about their clusters.
+    pub(super) records: Records,
     /// Lets one Table of each guest at a time check the quotas and take its step.
     pub(super) guests: Lanes,
     /// Which cluster restarts its pods for an upgrade.
@@ -85,6 +90,8 @@ impl Context {
             resync,
             access: Mutex::default(),
             surroundings: surroundings::Cache::default(),
+            rests: Rests::default(),
+            records: Records::default(),
             guests: Lanes::new(1),
             upgrades: Upgrades::default(),
             failures: Mutex::default(),
@@ -160,6 +167,16 @@ impl Context {
         }
     }
 
+    /// The same for a storage cluster.
+    pub(super) fn note_cluster_loss(&self, names: StorageNames, is_lost: bool) {
+        let labels = ClusterLabels { namespace: names.namespace, stator_cluster: names.cluster };
+        if is_lost {
+            self.metrics.lost_clusters.get_or_create(&labels).set(1);
+        } else {
+            self.metrics.lost_clusters.remove(&labels);
+        }
+    }
+
     /// `None` removes the cluster from the metric.
     pub(super) fn note_availability(&self, names: StorageNames, is_available: Option<bool>) {
         let labels = ClusterLabels { namespace: names.namespace, stator_cluster: names.cluster };
@@ -177,7 +194,13 @@ impl Context {
         self.pauses.lock().remove(&trouble_key(kind, namespace, name));
         self.count_degraded(kind, namespace, name, false);
         if kind == StorageCluster::KIND {
-            self.note_availability(StorageNames::new(name, namespace), None);
+            let names = || StorageNames::new(name, namespace);
+            self.note_availability(names(), None);
+            self.note_cluster_loss(names(), false);
+            self.records.forget(&names());
+        }
+        if [StorageCluster::KIND, DaxCluster::KIND].contains(&kind) {
+            self.rests.wake(Some(namespace));
         }
         if kind == Table::KIND {
             let (namespace, table) = (namespace.to_owned(), name.to_owned());

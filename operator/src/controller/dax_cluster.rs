@@ -1,9 +1,9 @@
 //! Reconciling a `DaxCluster`.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use k8s_openapi::api::{apps::v1::StatefulSet, coordination::v1::Lease};
+use k8s_openapi::api::{apps::v1::StatefulSet, coordination::v1::Lease, core::v1::Secret};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 use serde_json::json;
 
@@ -17,6 +17,7 @@ use crate::{
         Child,
         dax::{self, DaxError},
         owner,
+        secrets::member,
         security::certificate,
         storage,
     },
@@ -38,7 +39,40 @@ pub(super) async fn reconcile(
     object: Arc<DeserializeGuard<DaxCluster>>,
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
-    reconcile_dax_cluster(&readable(&object)?, &context).await
+    reconcile_watched_dax_cluster(&readable(&object)?, &context).await
+}
+
+/// What a whole reconcile has read of a cache that needs nothing.
+pub(super) struct Seen {
+    pods: Vec<AddressedPod>,
+    /// The holder of the Lease.
+    primary: Option<String>,
+    again: Option<Duration>,
+}
+
+/// As [`reconcile_dax_cluster`], for the watch's copy of an object. Of a settled cache it reads only the Lease, and asks the nodes.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn reconcile_watched_dax_cluster(
+    cluster: &DaxCluster,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    let names = DaxNames::of(cluster);
+    let leases = context.kubernetes.namespaced::<Lease>(&names.namespace);
+    if let Some(seen) = context.rests.caches.seen(&cluster.metadata, context)
+        && let Ok(Some(lease)) = leases.get_opt(&names.lease()).await
+        && holder(lease) == seen.primary
+        && silent_pods(&seen.pods, context).await.is_empty()
+    {
+        return Ok(context.again(seen.again));
+    }
+    Box::pin(reconcile_dax_cluster(cluster, context)).await
+}
+
+fn holder(lease: Lease) -> Option<String> {
+    lease.spec?.holder_identity
 }
 
 /// Writes the children that differ, then reports how the cache nodes stand.
@@ -54,6 +88,7 @@ pub async fn reconcile_dax_cluster(
     seen: &DaxCluster,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
+    context.rests.caches.begin(&seen.metadata);
     let Some(cluster) = live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
@@ -108,7 +143,43 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
     if let Some(event) = plan.event {
         context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
     }
+    let are_reached = Box::pin(reach_guests(cluster, storage.as_ref(), context)).await?;
+    let seen = (plan.health == Health::Synced && are_reached).then(|| Seen {
+        pods,
+        primary: holder(lease),
+        again: plan.again,
+    });
+    context.rests.caches.end(&cluster.metadata, seen, context);
     Ok(context.again(plan.again))
+}
+
+/// Gives the guests of the storage cluster what their sidecars need. Returns whether all have it.
+///
+/// A guest's namespace may be missing, or its quotas may refuse the write. That must not concern the host or the other guests.
+async fn reach_guests(
+    cluster: &DaxCluster,
+    storage: Option<&StorageCluster>,
+    context: &Context,
+) -> Result<bool, ReconcileError> {
+    let Some(upstream) = dax::resolve(cluster, storage).ok().filter(|it| !it.guests.is_empty())
+    else {
+        return Ok(true);
+    };
+    let mut authority = None;
+    if cluster.spec.tls.is_required() {
+        let secrets = context.kubernetes.namespaced::<Secret>(&DaxNames::of(cluster).namespace);
+        let secret = secrets.get_opt(&dax::tls_secret(cluster)).await?;
+        authority = secret.and_then(|secret| member(&secret, "ca.crt"));
+    }
+    let mut are_reached = true;
+    // The caller has built the same settings for the host, so they are valid.
+    for child in dax::guest_children(cluster, &upstream, authority.as_deref()).unwrap_or_default() {
+        if let Err(error) = context.kubernetes.converge(&child).await {
+            tracing::warn!(%error, guest = child.namespace, "cannot write the settings of sidecars");
+            are_reached = false;
+        }
+    }
+    Ok(are_reached)
 }
 
 /// Sees to everything that the cache nodes need before they start, and gives the cluster's children; or says what is missing.

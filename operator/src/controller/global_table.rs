@@ -185,6 +185,11 @@ impl<'a> Pass<'a> {
                 let default = context.defaults.storage_cluster.encryption.as_ref();
                 let spec = StorageClusterSpec {
                     encryption: default.or_else(|| self.observed.encryption()).cloned(),
+                    reconciliation: self
+                        .observed
+                        .reconciliation()
+                        .or(context.defaults.storage_cluster.reconciliation.as_ref())
+                        .cloned(),
                     region: replica.region.clone(),
                     ..super::placement::default_spec(context).await?
                 };

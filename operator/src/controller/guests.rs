@@ -12,6 +12,7 @@ use crate::{
             self,
             quota::{self, Units},
         },
+        lineage,
         storage_cluster::{StoragePlan, due_restore},
         table::{LATER, ServiceState, TableObservation, TablePlan, TableStep, effective_spec},
     },
@@ -48,7 +49,7 @@ pub(super) async fn admit(
     let mut tables = Err(format!("StorageCluster {} does not serve", cluster.name_any()));
     if guests::has_candidates(cluster)
         && plan.health.is_available()
-        && due_restore(cluster).is_none()
+        && has_its_tables(cluster, plan)
         && let Some(database) = Database::connect(cluster, context).await?
     {
         tables = database.tables.names().await.map_err(|error| error.to_string());
@@ -65,6 +66,12 @@ pub(super) async fn admit(
         };
     }
     Ok(())
+}
+
+/// Whether no restore can still bring tables that a guest's prefix covers.
+fn has_its_tables(cluster: &StorageCluster, plan: &StoragePlan) -> bool {
+    let next = lineage::with_status(cluster, plan.status.lineage.as_ref());
+    due_restore(&next).is_none() && !lineage::is_held(&next)
 }
 
 /// Takes the step out of the plan of a guest's Table if it would exceed a quota.

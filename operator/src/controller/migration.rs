@@ -8,7 +8,7 @@ use stator_kit::sigv4::{self, AccessKey};
 
 use super::{
     Context, ReconcileError, live, readable,
-    report::{report, report_failure},
+    report::{report, report_failure, report_typos},
     worker::{StateAccess, Workers},
 };
 use crate::{
@@ -48,6 +48,7 @@ pub async fn reconcile_migration(
     let Some(migration) = live(seen, context).await? else {
         return Ok(Action::await_change());
     };
+    report_typos(&migration, &serde_json::json!(migration.spec), context).await;
     let result = Box::pin(converge(&migration, context)).await;
     if let Err(error) = &result {
         let (status, _) = plan(&migration, &Health::Synced.into(), context.now());

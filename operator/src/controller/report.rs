@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::{Resource, core::object::HasStatus};
+use kube::{Resource, ResourceExt as _, core::object::HasStatus};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -24,6 +24,7 @@ use crate::{
         table::TableStatus,
         trigger::TriggerStatus,
     },
+    names::StorageNames,
     plan::{EventDraft, Health, pause_event, paused, typos},
 };
 
@@ -148,6 +149,10 @@ fn prepare<K: Reported>(
     if K::KIND == Table::KIND {
         context.note_loss(object.meta(), loss.is_some());
     }
+    if K::KIND == StorageCluster::KIND {
+        let names = StorageNames::new(&object.name_any(), &object.namespace().unwrap_or_default());
+        context.note_cluster_loss(names, loss.is_some());
+    }
     let known_loss =
         condition::find(before, condition::DATA_LOST).and_then(|it| it.message.as_ref());
     let new_loss =
@@ -163,7 +168,7 @@ fn prepare<K: Reported>(
     (status, events)
 }
 
-/// Warns of typos in the `spec` of a cluster, once for each generation.
+/// Warns of typos in the `spec` of an object with pods, once for each generation.
 pub(super) async fn report_typos<K: Reported>(object: &K, spec: &Value, context: &Context) {
     let seen = object.status().cloned().and_then(|mut status| *status.generation_mut());
     if seen != object.meta().generation

@@ -3,22 +3,26 @@
 use std::sync::Arc;
 
 use kube::{core::DeserializeGuard, runtime::controller::Action};
+use serde_json::json;
 
 use super::{
     Context, ReconcileError, live_cluster, readable,
-    report::{report, report_failure},
+    report::{report, report_failure, report_typos},
     table::cluster_state,
     worker::Workers,
 };
 use crate::{
-    children::worker::gateway,
-    crd::{RestGateway, Table, rest_gateway::RestGatewayStatus},
+    children::{extend, worker::gateway},
+    crd::{RestGateway, Table, access::Role, rest_gateway::RestGatewayStatus},
     names::WorkerNames,
     plan::{
         Health,
         dependent::waiting_for,
         table::ClusterState,
-        worker::{gateway::configure, without_cluster},
+        worker::{
+            gateway::{configure, role_arn},
+            without_cluster,
+        },
     },
 };
 
@@ -45,6 +49,7 @@ pub async fn reconcile_gateway(
     let Some(object) = &live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
+    report_typos(object, &json!(object.spec), context).await;
     let workers = Workers { object, names: WorkerNames::of_gateway(object), context };
     match Box::pin(converge(&workers)).await {
         Ok(health) => {
@@ -66,7 +71,7 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
     let spec = &workers.object.spec;
     let tables: Vec<Table> =
         workers.context.kubernetes.list(&workers.names.namespace, None).await?;
-    let (name, config) = match configure(spec, &tables) {
+    let (name, mut config) = match configure(spec, &tables) {
         Ok(configured) => configured,
         Err(health) => return Ok(health),
     };
@@ -80,6 +85,13 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
     };
     if matches!(database, Health::Hibernated { .. }) {
         return Ok(workers.stop(database).await?.health);
+    }
+    if let Some(role) = &spec.role {
+        let roles = workers.context.kubernetes.namespaced::<Role>(&workers.names.namespace);
+        match role_arn(role, roles.get_opt(role).await?.as_ref(), name) {
+            Ok(arn) => extend(&mut config, json!({"roleArn": arn})),
+            Err(health) => return Ok(database.worse(health)),
+        }
     }
     Ok(database.worse(workers.deploy(&gateway::workload(spec, &config, &cluster), &cluster).await?))
 }

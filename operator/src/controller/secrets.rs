@@ -25,6 +25,22 @@ pub(super) async fn keys(
     })
 }
 
+/// Whether the Secrets still have these access keys. Somebody may have deleted one to replace a leaked key.
+pub(super) async fn are_unchanged(keys: &Keys, names: &StorageNames, context: &Context) -> bool {
+    let secrets = context.kubernetes.namespaced::<Secret>(&names.namespace);
+    for (name, key) in [
+        (names.root_secret(), &keys.root),
+        (names.operator_secret(), &keys.operator),
+        (names.dax_secret(), &keys.dax),
+    ] {
+        let live = secrets.get_opt(&name).await.ok().flatten();
+        if live.as_ref().and_then(KeyPair::from_secret).as_ref() != Some(key) {
+            return false;
+        }
+    }
+    true
+}
+
 async fn key(
     names: &StorageNames,
     name: String,

@@ -12,7 +12,7 @@ use super::{
     autoscaling::{grown, make_room},
     backup_store,
     disruption::disrupt,
-    encryption, guests, is_paused, live_cluster,
+    encryption, guests, is_paused, lineage, live_cluster,
     placement::unless_forbidden,
     readable,
     replacement::replace,
@@ -51,7 +51,39 @@ pub(super) async fn reconcile(
     object: Arc<DeserializeGuard<StorageCluster>>,
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
-    reconcile_storage_cluster(&readable(&object)?, &context).await
+    reconcile_watched_storage_cluster(&readable(&object)?, &context).await
+}
+
+/// What a whole reconcile has read of a cluster that needs nothing.
+pub(super) struct Seen {
+    keys: Keys,
+    pods: Vec<PodView>,
+    view: ClusterView,
+}
+
+impl Seen {
+    fn of(observed: StorageObservation, keys: Keys) -> Option<Self> {
+        Some(Self { keys, pods: observed.pods, view: observed.cluster.ok()?.rounded() })
+    }
+}
+
+/// As [`reconcile_storage_cluster`], for the watch's copy of an object. Of a settled cluster it reads only the keys and the nodes' state.
+///
+/// # Errors
+///
+/// Those of [`reconcile_storage_cluster`].
+pub async fn reconcile_watched_storage_cluster(
+    cluster: &StorageCluster,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    if let Some(seen) = context.rests.storage.seen(&cluster.metadata, context)
+        && secrets::are_unchanged(&seen.keys, &StorageNames::of(cluster), context).await
+        && let Ok(view) = cluster_view(cluster, &seen.pods, &seen.keys, context).await
+        && view.rounded() == seen.view
+    {
+        return Ok(context.again(None));
+    }
+    Box::pin(reconcile_storage_cluster(cluster, context)).await
 }
 
 /// Writes the children that differ, takes one step of a rolling update, and reports.
@@ -67,6 +99,7 @@ pub async fn reconcile_storage_cluster(
     seen: &StorageCluster,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
+    context.rests.storage.begin(&seen.metadata);
     let Some(cluster) = live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
@@ -144,6 +177,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     }
     pace(&mut plan, written, served.as_ref(), context);
     disrupt(&observed, &mut plan, &keys, context).await?;
+    Box::pin(lineage::follow(&observed, &mut plan, &keys, context)).await;
     if let Some(restore) = plan.restore.clone() {
         bring_back(&restore, &observed, &mut plan, &keys, context).await;
     }
@@ -161,7 +195,9 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         record_served_spec(&written.spec, &names, context).await?;
     }
     Box::pin(guests::admit(cluster, &mut plan, context)).await?;
+    let seen = Seen::of(observed, keys).filter(|_| plan.is_settled());
     report(cluster, plan.status, &plan.health, context).await?;
+    context.rests.storage.end(&written.metadata, seen, context);
     Ok(context.again(plan.again))
 }
 

@@ -6,7 +6,7 @@ use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
     Context, ReconcileError, live, readable,
-    report::{report, report_failure},
+    report::{report, report_failure, report_typos},
     worker::{StateAccess, Workers},
 };
 use crate::{
@@ -45,6 +45,7 @@ pub async fn reconcile_trigger(
     let Some(trigger) = live(seen, context).await? else {
         return Ok(Action::await_change());
     };
+    report_typos(&trigger, &serde_json::json!(trigger.spec), context).await;
     let result = Box::pin(converge(&trigger, context)).await;
     if let Err(error) = &result {
         let mut status = plan(&trigger, &Health::Synced.into(), context.now()).status;

@@ -226,3 +226,19 @@ pub struct AccessStatus {
     #[serde(rename = "accessKeyID", skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
 }
+
+/// An OpenID Connect provider of a storage cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IdentityProvider {
+    /// The issuer of its tokens.
+    #[schemars(length(max = 255), regex(pattern = r"^https://[^\s,?#]+$"))]
+    pub url: String,
+    /// The audiences whose tokens are accepted.
+    #[serde(rename = "clientIDs")]
+    #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 255)))]
+    pub client_ids: Vec<String>,
+    /// Its public keys, as a JSON Web Key Set. Absent: the storage nodes fetch them, and restart one at a time to learn the URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 65_536))]
+    pub keys: Option<String>,
+}

@@ -52,7 +52,8 @@ pub const ENCRYPTED: &str = "Encrypted";
 pub const SPREAD_RELAXED: &str = "SpreadRelaxed";
 /// Records have left the stream before a trigger read them. Present only while it is true.
 pub const RECORDS_EXPIRED: &str = "RecordsExpired";
-/// The table of a `Table` has vanished, and nobody has restored it or accepted the loss. Present only while it is true.
+/// The table of a `Table` has vanished, or a `StorageCluster` lacks data of its predecessor, and nobody has restored it or accepted the
+/// loss. Present only while it is true.
 pub const DATA_LOST: &str = "DataLost";
 /// ACK: the service matches the spec.
 pub const ACK_RESOURCE_SYNCED: &str = "ACK.ResourceSynced";

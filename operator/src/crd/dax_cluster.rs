@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::condition::{Condition, Progress, any_object};
+use super::scheduling::Affinity;
 use super::security::{Audit, ClientTls};
 use super::storage_cluster::{ClientService, PodSecurityContext, Volume, pod_labels};
 
@@ -81,7 +82,7 @@ pub struct DaxClusterSpec {
     /// `NAME-dax-tls`.
     #[serde(default)]
     pub tls: ClientTls,
-    /// The Service of the cache. Its NetworkPolicy still admits only the pods of this namespace.
+    /// The Service of the cache. Its NetworkPolicy still admits only the pods of this namespace and of the storage cluster's guests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientService>,
     /// The audit log. Absent: none.
@@ -111,6 +112,9 @@ pub struct DaxClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "any_objects")]
     pub tolerations: Vec<Map<String, Value>>,
+    /// Further rules for the placement of the pods, as in a pod. The operator's own rules stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub affinity: Option<Affinity>,
     /// Priority class of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
@@ -212,6 +216,7 @@ impl Default for DaxClusterSpec {
             resources: Map::new(),
             node_selector: BTreeMap::new(),
             tolerations: Vec::new(),
+            affinity: None,
             priority_class_name: None,
             pod_labels: BTreeMap::new(),
             pod_annotations: BTreeMap::new(),

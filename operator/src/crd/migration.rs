@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::{
     condition::{Condition, any_object},
+    scheduling::Scheduling,
     table::DEFAULT_STORAGE_CLUSTER,
 };
 
@@ -80,6 +81,9 @@ pub struct MigrationSpec {
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "any_object")]
     pub resources: Map<String, Value>,
+    /// Where the pods run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<Scheduling>,
 }
 
 fn default_cluster() -> String {

@@ -7,7 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::condition::{Condition, any_object};
+use super::{
+    condition::{Condition, any_object},
+    scheduling::Scheduling,
+};
 
 /// Serves tables as REST routes.
 #[derive(CustomResource, KubeSchema, Clone, Debug, Serialize, Deserialize)]
@@ -27,11 +30,17 @@ use super::condition::{Condition, any_object};
     validation = Rule::new("self.metadata.name.matches('^[a-z][-a-z0-9]{0,49}$')")
         .message("metadata.name: at most 50 letters, digits and hyphens, the first a letter, so that it can name a Service")
 )]
+#[x_kube(validation = Rule::new("has(self.role) != has(self.roleArn)").message("exactly one of role and roleArn must be given"))]
 #[serde(rename_all = "camelCase")]
 pub struct RestGatewaySpec {
-    /// The IAM role that each caller assumes with its token. The role must trust the issuer of the tokens.
+    /// The `Role` of this namespace that each caller assumes with its token. It must trust the issuer of the tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
+    pub role: Option<String>,
+    /// In place of `role`: an IAM role that no object declares.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048), regex(pattern = r"^arn:[a-z-]+:iam::[0-9]{12}:role/.+$"))]
-    pub role_arn: String,
+    pub role_arn: Option<String>,
     /// The origins of the web pages that may call the routes, or `*`. Absent: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 50), inner(regex(pattern = r"^(\*|[a-z-]+://[-a-z0-9_.:\[\]]+)$")))]
@@ -47,6 +56,9 @@ pub struct RestGatewaySpec {
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "any_object")]
     pub resources: Map<String, Value>,
+    /// Where the pods run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<Scheduling>,
 }
 
 fn one() -> i32 {
@@ -87,7 +99,7 @@ pub struct RestGatewayStatus {
     /// The generation of the spec that the operator has seen when it wrote this status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The state of the object. `Ready` says that the pods serve these routes, and nothing about the role.
+    /// The state of the object. `Ready` says that the pods serve these routes, and that `role` is ready. It says nothing about `roleArn`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

@@ -8,9 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{
+    access::IdentityProvider,
     backup_store::{BackupStore, ClusterRestore, ClusterRestoreStatus},
     condition::{Condition, Progress, any_object},
     guest::{Guest, GuestStatus},
+    lineage::{Lineage, LineageStatus},
+    scheduling::Affinity,
     security::{Audit, ClientTls, Encryption, TlsStatus},
 };
 
@@ -50,6 +53,7 @@ use super::{
     .field_path(".nodesPerRack"))]
 #[x_kube(validation = Rule::new("!has(self.audit) || !has(self.audit.destination) || self.audit.destination != 'store' || has(self.backup)")
     .message("audit.destination: store needs spec.backup"))]
+#[x_kube(validation = Rule::new("!has(self.lineage) || has(self.backup)").message("lineage: needs spec.backup"))]
 #[x_kube(validation = Rule::new(
     "!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) \
      || self.backup.serviceAccountName == self.encryption.serviceAccountName")
@@ -127,6 +131,9 @@ pub struct StorageClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "any_objects")]
     pub tolerations: Vec<Map<String, Value>>,
+    /// Further rules for the placement of the pods, as in a pod. The operator's own rules stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub affinity: Option<Affinity>,
     /// Priority class of the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
@@ -170,8 +177,11 @@ pub struct StorageClusterSpec {
     /// Begin with the tables of a lost cluster. The operator creates no table of a `Table` object before they are back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestore>,
-    /// How far the manifests of Tables are the truth. `strict`: the operator resets a setting whose field is removed, and a Table whose
-    /// table has vanished waits for a decision. Absent, or `lenient`: the setting stays, and the operator creates a new table.
+    /// The lost clusters in the backup store that this one follows. Absent: those with its namespace and name, and it restores none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
+    /// How far the manifests are the truth. `strict`: the operator resets a setting whose field is removed from a Table, and waits for a
+    /// decision if a table or a predecessor's data is lost. Absent, or `lenient`: the setting stays, and the operator creates new tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["lenient", "strict"]))]
     pub reconciliation: Option<String>,
@@ -179,6 +189,10 @@ pub struct StorageClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub guests: Vec<Guest>,
+    /// The OpenID Connect providers that a `Role` may trust, such as for the users of a `RestGateway`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 20), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["url"]))]
+    pub identity_providers: Vec<IdentityProvider>,
     /// The Service of the DynamoDB API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<ClientService>,
@@ -201,6 +215,18 @@ impl StorageClusterSpec {
     /// Whether `reconciliation` is `strict`.
     pub fn is_strict(&self) -> bool {
         self.reconciliation.as_deref() == Some("strict")
+    }
+
+    /// Whether `lineage.restoreLatest` is true.
+    pub fn restores_latest(&self) -> bool {
+        self.lineage.as_ref().is_some_and(|lineage| lineage.restore_latest == Some(true))
+    }
+}
+
+impl StorageCluster {
+    /// `status.lineage`.
+    pub fn lineage(&self) -> Option<&LineageStatus> {
+        self.status.as_ref()?.lineage.as_ref()
     }
 }
 
@@ -470,6 +496,9 @@ impl Default for StorageClusterSpec {
             audit: None,
             encryption: None,
             restore: None,
+            lineage: None,
+            affinity: None,
+            identity_providers: Vec::new(),
             reconciliation: None,
             service: None,
             guests: Vec::new(),
@@ -541,6 +570,9 @@ pub struct StorageClusterStatus {
     /// The lost cluster whose tables this one began with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestoreStatus>,
+    /// How the cluster stands to the earlier clusters in its backup store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<LineageStatus>,
     /// Whether each of `spec.guests` is admitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub guests: Vec<GuestStatus>,

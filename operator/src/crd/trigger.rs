@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{
     condition::{Condition, any_object},
+    scheduling::Scheduling,
     trigger_target::Target,
 };
 
@@ -114,6 +115,9 @@ pub struct TriggerSpec {
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "any_object")]
     pub resources: Map<String, Value>,
+    /// Where the pods run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduling: Option<Scheduling>,
 }
 
 fn latest() -> String {

@@ -94,7 +94,16 @@ fn zone(pod: &PodSpec) -> Option<String> {
     let affinity = pod.affinity.as_ref()?.node_affinity.as_ref()?;
     let places = affinity.required_during_scheduling_ignored_during_execution.as_ref()?;
     let place = places.node_selector_terms.first()?.match_expressions.as_ref()?.first()?;
-    place.values.as_ref()?.first().filter(|_| place.operator == "In").cloned()
+    // The user's own rule comes first if the rack has no zone. The operator's first rule about other pods has the topology key.
+    let apart = pod.affinity.as_ref()?.pod_anti_affinity.as_ref()?;
+    let mut required = apart.required_during_scheduling_ignored_during_execution.iter().flatten();
+    let preferred = apart.preferred_during_scheduling_ignored_during_execution.iter().flatten();
+    let firsts = [required.next(), preferred.map(|it| &it.pod_affinity_term).next()];
+    let is_zone = firsts.into_iter().flatten().any(|term| term.topology_key == place.key);
+    match place.values.as_deref()? {
+        [zone] if is_zone && place.operator == "In" => Some(zone.clone()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ impl Call {
 pub type Entities = BTreeMap<Entity, Settings>;
 
 /// An entity as it is, or as it should be. The fields that its kind lacks are empty.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
     /// A policy's document, or a role's trust policy.
     pub document: Option<String>,
@@ -194,7 +194,7 @@ pub struct Settings {
 }
 
 /// An access key as IAM lists it, without its secret.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveKey {
     /// The `AccessKeyId`.
     pub id: String,

@@ -1,6 +1,6 @@
 //! What the state of a storage cluster means for the objects that depend on it.
 
-use super::{Health, hibernation, storage_cluster::due_restore, table::ClusterState};
+use super::{Health, hibernation, lineage, storage_cluster::due_restore, table::ClusterState};
 use crate::crd::{
     Reason, StorageCluster,
     condition::{self, AVAILABLE, DEGRADED},
@@ -22,6 +22,13 @@ pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
         && degraded.has_reason(Reason::ClusterIdentityChanged)
     {
         return ClusterState::Degraded(degraded.message.clone().unwrap_or_default());
+    }
+    if lineage::is_held(cluster) {
+        let why = "it must have the data of its predecessors first; see its conditions".to_owned();
+        return match condition::find(conditions, DEGRADED) {
+            Some(degraded) if degraded.is_true() => ClusterState::Degraded(why),
+            _ => ClusterState::NotAvailable(why),
+        };
     }
     match condition::find(conditions, AVAILABLE) {
         Some(available) if available.is_true() => ClusterState::Available,

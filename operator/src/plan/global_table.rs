@@ -76,6 +76,12 @@ impl GlobalObservation {
             .find_map(|cluster| cluster.spec.encryption.as_ref())
     }
 
+    /// The `reconciliation` of a strict local replica. A new cluster takes it, so that a removed field is reset in every replica.
+    pub fn reconciliation(&self) -> Option<&String> {
+        let mut listed = self.clusters.iter().filter(|cluster| self.lists(&cluster.spec.region));
+        listed.find(|cluster| cluster.spec.is_strict())?.spec.reconciliation.as_ref()
+    }
+
     /// # Errors
     ///
     /// Why the operator applies no part of the manifest.

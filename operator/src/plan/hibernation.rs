@@ -54,6 +54,7 @@ pub(super) fn plan(observed: &StorageObservation) -> StoragePlan {
         rollout: RolloutStep::Done,
         budget: Budget::default(),
         fence: None,
+        may_restore: false,
         restore: None,
         replace: None,
         resize: None,

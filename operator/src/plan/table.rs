@@ -297,7 +297,7 @@ fn refuse(observed: &TableObservation) -> Option<TablePlan> {
         );
     }
     match &observed.service {
-        ServiceState::Present(table) => restore::refuse(observed)
+        ServiceState::Present(table) => restore::refuse(observed, table)
             .or_else(|| mismatch(spec, table).and_then(|message| terminal(Reason::TableDiffers, message))),
         // A restored table brings its throughput along.
         ServiceState::Missing
@@ -473,7 +473,8 @@ fn change(observed: &TableObservation, table: &ServiceTable, read_only: bool) ->
                 let applied = status?.key_name.as_deref();
                 renamed_key(spec, table, applied).filter(|_| applied.is_some() || !read_only)
             })
-            .or_else(|| table_scaling::next_registration(spec, table).map(TableChange::Scaling)),
+            .or_else(|| table_scaling::next_registration(spec, table).map(TableChange::Scaling))
+            .or_else(|| restore::mark(&observed.table, table).filter(|_| !read_only)),
     });
     let records_settings = match applied {
         Some(_) => next.is_none() && waits_for.is_none(),

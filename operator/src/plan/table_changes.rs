@@ -16,7 +16,7 @@ use crate::crd::vector_index::VectorIndex;
 
 pub use indexes::ServiceIndex;
 pub use security::{next_policy, renamed_key};
-pub use settings::{ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, window};
+pub use settings::{RESTORE_TAG, ServiceRecovery, ServiceRestore, ServiceTimeToLive, tags, window};
 pub use vectors::ServiceVectorIndex;
 
 /// The parts of a table's description that are compared or reported.
@@ -68,7 +68,7 @@ pub struct ServiceTable {
     pub restore: Option<ServiceRestore>,
     /// Absent if the manifest does not manage it.
     pub time_to_live: Option<ServiceTimeToLive>,
-    /// Absent if the manifest does not manage them.
+    /// Absent if the manifest has neither tags nor a restore.
     pub tags: Option<BTreeMap<String, String>>,
     /// Absent if the manifest does not manage them.
     pub contributor_insights: Option<bool>,

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::EventDraft;
 use crate::diff::quantity;
 
-/// Returns the Warning about the typos in the spec of a cluster, if it has any.
+/// Returns the Warning about the typos in the spec of an object with pods, if it has any.
 pub fn warning(spec: &Value) -> Option<EventDraft> {
     let mut typos = Vec::new();
     if let Some(resources) = spec.get("resources") {

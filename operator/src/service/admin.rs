@@ -1,5 +1,7 @@
 //! The admin API of a storage node: `model::admin` over signed HTTP.
 
+mod lineage;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Method;
@@ -14,6 +16,7 @@ use stator_model::ErrorCode;
 use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClient};
 use crate::plan::{
     backup::BackupCopy,
+    lineage::{Folder, Origin, conclusion::Progress, search::Preview},
     restore::{Contents, RestoreReport, RestoreState},
     storage_cluster::{
         ClusterView, DiskView, GroupView, NodeView, ReturningCluster, ReturningTable, RollbackView,
@@ -111,6 +114,25 @@ impl AdminService for AdminClient {
             let tables = answer.tables.into_iter().map(RestoredTable::into).collect();
             Ok(ReturningCluster { tables, warnings: answer.warnings })
         })
+    }
+
+    fn folders(&self) -> BoxFuture<'_, Result<Vec<Folder>, ServiceError>> {
+        Box::pin(lineage::folders(&self.client))
+    }
+
+    fn record_origin<'a>(&'a self, origin: &'a Origin) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(lineage::record(&self.client, origin))
+    }
+
+    fn preview_restore<'a>(
+        &'a self,
+        location: &'a str,
+    ) -> BoxFuture<'a, Result<Preview, ServiceError>> {
+        Box::pin(lineage::preview(&self.client, location))
+    }
+
+    fn restore_progress(&self) -> BoxFuture<'_, Result<Progress, ServiceError>> {
+        Box::pin(lineage::progress(&self.client))
     }
 
     fn restored<'a>(

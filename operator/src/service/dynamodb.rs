@@ -101,7 +101,7 @@ impl DynamoDbClient {
             Err(ServiceError::Refused { .. }) if spec.continuous_backups.is_none() => (),
             Err(error) => return Err(error),
         }
-        if spec.tags.is_some() {
+        if spec.tags.is_some() || spec.stator.as_ref().is_some_and(|it| it.restore.is_some()) {
             let mut tags = std::collections::BTreeMap::new();
             let mut request = json!({"ResourceArn": table.arn});
             loop {

@@ -37,6 +37,9 @@ use super::{
 /// Longer than an election and a write to the catalog take. A reconcile that has waited longer should read everything again.
 const DEADLINE: Duration = Duration::from_secs(10);
 
+/// The deadline of a request that reads several manifests for each table of a cluster.
+const SURVEY_DEADLINE: Duration = Duration::from_secs(300);
+
 /// The timeout of each of the two attempts at an ops port. The kubelet waits two seconds.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 /// The longest part of a pod's readiness message that a status quotes.
@@ -198,7 +201,7 @@ impl SignedClient {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<Bytes, ServiceError> {
-        let (status, body) = self.answer(method, path, headers, body).await?;
+        let (status, body) = self.answer(method, path, headers, body, None).await?;
         if status.is_success() { Ok(body) } else { Err(refusal(&self.endpoint, status, &body)) }
     }
 
@@ -224,11 +227,20 @@ impl SignedClient {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Result<Option<Bytes>, ServiceError> {
-        let (status, body) = self.answer(method, path, headers, body).await?;
-        match status {
-            StatusCode::NOT_FOUND => Ok(None),
-            status if status.is_success() => Ok(Some(body)),
-            status => Err(refusal(&self.endpoint, status, &body)),
+        self.unless_unknown(self.answer(method, path, headers, body, None).await?)
+    }
+
+    /// As [`Self::look_for`], for a slow read of the backup store. It changes nothing, so it may outlast the leadership.
+    pub(super) async fn survey(&self, path: &str) -> Result<Option<Bytes>, ServiceError> {
+        let answer = self.answer(Method::GET, path, &[], Bytes::new(), Some(SURVEY_DEADLINE));
+        self.unless_unknown(answer.await?)
+    }
+
+    fn unless_unknown(&self, answer: (StatusCode, Bytes)) -> Result<Option<Bytes>, ServiceError> {
+        match answer {
+            (StatusCode::NOT_FOUND, _) => Ok(None),
+            (status, body) if status.is_success() => Ok(Some(body)),
+            (status, body) => Err(refusal(&self.endpoint, status, &body)),
         }
     }
 
@@ -238,6 +250,7 @@ impl SignedClient {
         path: &str,
         headers: &[(&str, &str)],
         body: Bytes,
+        deadline: Option<Duration>,
     ) -> Result<(StatusCode, Bytes), ServiceError> {
         let mut request = Request::builder().method(method).uri(format!("{}{path}", self.endpoint));
         for (name, value) in headers {
@@ -255,6 +268,7 @@ impl SignedClient {
                 .ok_or_else(|| unreachable("this operator is not the leader".to_owned()))?
                 .min(DEADLINE),
         };
+        let lasts = deadline.unwrap_or(lasts);
         let http = self.http.as_ref().map_err(|error| unreachable(error.clone()))?;
         let answer = signed::send(http, request, body, Some(&self.signer), self.clock.now(), lasts)
             .await

@@ -43,7 +43,8 @@ pub async fn look_up(
             lookups.missing_grant = grantors.missing_grant(&identity.request(pod));
         }
     }
-    if let Some(name) = requested_cache(pod) {
+    if let Some(names) = requested_cache(pod, namespace) {
+        let (namespace, name) = (names.namespace.as_str(), names.cluster.as_str());
         let caches = kubernetes.namespaced::<DaxCluster>(namespace);
         let cache = match timeout(DEADLINE, caches.get_opt(name)).await {
             Ok(Ok(None)) if name == DEFAULT_STORAGE_CLUSTER => {

@@ -11,6 +11,7 @@ use stator_operator::{
     crd::TableSpec,
     plan::{
         backup::{BackupCopy, ServiceBackup},
+        lineage::{Folder, Origin, conclusion::Progress, search::Preview},
         restore::{Contents, RestoreReport, RestoreState},
         storage_cluster::{ClusterView, GroupView, NodeView, ReturningCluster, ReturningTable},
         table_changes::{ServiceTable, TableChange},
@@ -21,7 +22,10 @@ use stator_operator::{
     },
 };
 
-use crate::{fake_iam::FakeIam, fake_replication::FakeReplication, fake_state::FakeState};
+use crate::{
+    fake_iam::FakeIam, fake_replication::FakeReplication, fake_state::FakeState,
+    fake_store::FakeStore,
+};
 
 /// The cluster. Clones share it.
 #[derive(Clone, Default)]
@@ -29,6 +33,7 @@ pub(crate) struct FakeDatabase {
     state: Arc<Mutex<State>>,
     pub(crate) replication: FakeReplication,
     pub(crate) iam: FakeIam,
+    pub(crate) store: FakeStore,
     pub(crate) consumers: FakeState,
     /// The state table at the other endpoint of a migration.
     pub(crate) remote_consumers: FakeState,
@@ -188,6 +193,10 @@ impl FakeDatabase {
         self.state.lock().refusal = why.map(str::to_owned);
     }
 
+    fn id(&self) -> String {
+        self.state.lock().cluster.as_ref().unwrap().cluster_id.clone()
+    }
+
     fn read<T>(&self, request: impl FnOnce(&mut State) -> T) -> Result<T, ServiceError> {
         let mut state = self.state.lock();
         if state.weather == Weather::Away { lost() } else { Ok(request(&mut state)) }
@@ -308,6 +317,12 @@ impl TableService for FakeDatabase {
                 }
                 (TableChange::DeletionProtection(enabled), Some(table)) => {
                     table.deletion_protection_enabled = *enabled
+                }
+                (TableChange::Tag { tags, .. }, Some(table)) => {
+                    table.tags.get_or_insert_default().extend(tags.clone())
+                }
+                (TableChange::Untag { keys, .. }, Some(table)) => {
+                    table.tags.get_or_insert_default().retain(|key, _| !keys.contains(key))
                 }
                 (TableChange::Policy { policy, .. }, Some(table)) => {
                     table.policy = Some(policy.clone())
@@ -553,6 +568,25 @@ impl AdminService for FakeDatabase {
                 ReturningCluster { tables: vec![table], warnings }
             })
         })
+    }
+
+    fn folders(&self) -> BoxFuture<'_, Result<Vec<Folder>, ServiceError>> {
+        Box::pin(async { self.store.folders(&self.id()) })
+    }
+
+    fn record_origin<'a>(&'a self, origin: &'a Origin) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async { self.store.record(&self.id(), origin) })
+    }
+
+    fn preview_restore<'a>(
+        &'a self,
+        location: &'a str,
+    ) -> BoxFuture<'a, Result<Preview, ServiceError>> {
+        Box::pin(async move { self.store.preview(location) })
+    }
+
+    fn restore_progress(&self) -> BoxFuture<'_, Result<Progress, ServiceError>> {
+        Box::pin(async { self.store.progress() })
     }
 
     fn restored<'a>(

@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub(crate) now: Timestamp,
     /// Actions that are refused, as by an account that has used up its space.
     pub(crate) refused: Vec<&'static str>,
+    /// The quota of attached policies, if the storage nodes have an older one.
+    pub(crate) attached_max: Option<usize>,
 }
 
 const PREFIX: &str = "arn:aws:iam::000000000000:";
@@ -70,8 +72,11 @@ impl State {
             return Ok(xml("Arn", all.map(|key| format!("{PREFIX}{key}"))));
         }
         if get("PathPrefix").is_some() {
-            let next = all.find(|key| Some(*key) > get("Marker").as_ref());
-            return Ok(xml("Arn", next.map(|key| format!("{PREFIX}{key}")))
+            // Short pages, so that every test turns them.
+            let rest = all.filter(|key| Some(*key) > get("Marker").as_ref());
+            let page = Vec::from_iter(rest.take(1 + self.entities.len() / 100));
+            let next = page.last().copied();
+            return Ok(xml("Arn", page.iter().map(|key| format!("{PREFIX}{key}")))
                 + &xml("Marker", next)
                 + &xml("IsTruncated", next.map(|_| "true")));
         }
@@ -126,6 +131,8 @@ impl State {
         let get = |name: &str| call.parameters[name].clone();
         match action {
             "Put*Keys" => (),
+            "AddClientIDTo*" => assert!(own.audiences.insert(get("ClientID"))),
+            "RemoveClientIDFrom*" => assert!(own.audiences.remove(&get("ClientID"))),
             "Put*Policy" => {
                 let mut inline = own.inline.clone();
                 inline.insert(get("PolicyName"), get("PolicyDocument"));
@@ -135,7 +142,9 @@ impl State {
                 }
                 own.inline = inline;
             }
-            "Attach*Policy" if own.attached.len() == 20 => return Err("LimitExceeded"),
+            "Attach*Policy" if own.attached.len() == self.attached_max.unwrap_or(320) => {
+                return Err("LimitExceeded");
+            }
             "Delete*Policy" => drop(own.inline.remove(&get("PolicyName"))),
             "Attach*Policy" => assert!(own.attached.insert(get("PolicyArn"))),
             "Detach*Policy" => assert!(own.attached.remove(&get("PolicyArn"))),

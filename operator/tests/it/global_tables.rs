@@ -96,6 +96,19 @@ async fn one_manifest_creates_and_pairs_two_regions_and_then_writes_nothing() {
 }
 
 #[tokio::test]
+async fn a_global_table_reaches_no_cluster_of_another_namespace() {
+    let world = World::new();
+    let text = include_str!("../../../examples/global-table.yaml");
+    let mut example: Value = serde_yaml_ng::from_str(text).unwrap();
+    example["spec"]["stator"]["table"]["stator"] = json!({"storageCluster": "host/default"});
+    world.apply(GLOBAL, "GlobalTable", example["spec"].clone());
+    settle(&world).await;
+    let (reason, message) = world.ready(GLOBAL);
+    assert!(reason == "InvalidSpec" && message.contains("storageCluster"), "{reason}: {message}");
+    assert_eq!(world.api.paths("/tables/"), [""; 0]);
+}
+
+#[tokio::test]
 async fn one_side_serves_alone_and_its_deletion_waits_for_the_detach() {
     let world = one_side().await;
     assert_eq!(world.ready(GLOBAL).0, "WaitingForPeer");
@@ -276,4 +289,16 @@ async fn a_global_table_waits_for_the_cluster_of_a_table_that_came_with_it() {
     settle(&world).await;
     assert_eq!(world.ready(GLOBAL).0, "WaitingForTable", "{}", world.ready(GLOBAL).1);
     assert_eq!(world.api.paths("/storageclusters/"), [""; 0]);
+}
+
+#[tokio::test]
+async fn the_cluster_of_a_local_region_is_strict_if_another_replica_is() {
+    let world = World::new();
+    world.apply(STORAGE, "StorageCluster", json!({"reconciliation": "strict"}));
+    world.bring_up().await;
+    let stator = json!({"localRegions": ["paris-1"]});
+    world.apply(GLOBAL, "GlobalTable", json!({"globalTableName": "orders", "stator": stator}));
+    set_group(&world, &[HOME, "paris-1"]).await;
+    let clusters = objects::<StorageCluster>(&world, "storageclusters");
+    assert_eq!(Vec::from_iter(clusters.iter().map(|it| it.spec.is_strict())), [true, true]);
 }

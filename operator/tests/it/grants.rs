@@ -99,15 +99,37 @@ async fn a_service_account_gets_and_loses_more_tables_than_its_inline_policies_h
 }
 
 #[tokio::test]
-async fn grants_beyond_the_quota_fail_alone_and_hold_up_no_revocation() {
+#[ignore = "cargo xtask test --long"]
+async fn a_service_account_gets_the_quota_of_tables_and_grants_beyond_its_policies_fail_alone() {
     let world = world().await;
+    world.grant(Some("write")).await;
+    (0..2_600).for_each(|number| world.apply_granted(number, &long(number)));
+    world.access_pass().await;
+    let before = world.allowed("PutItem");
+    assert!(before.len() >= 2_500, "{}", before.len());
+    let left_out = (0..2_600).find(|number| !before.contains(&long(*number))).unwrap();
+    assert_eq!(world.settled(TABLE).await, "Synced");
+    assert_eq!(world.settled(&path(left_out)).await, "TooManyGrants");
+
+    // Its name sorts before all others.
+    world.apply_granted(2_600, &"0".repeat(255));
+    world.grant(None).await;
+    let after = world.allowed("PutItem");
+    assert_eq!(Vec::from_iter(before.difference(&after)), ["orders"]);
+    assert_eq!(world.ready(TABLE).0, "Synced");
+}
+
+#[tokio::test]
+async fn grants_beyond_the_quota_of_older_nodes_fail_alone_and_hold_up_no_revocation() {
+    let world = world().await;
+    world.database.iam.0.lock().attached_max = Some(20);
     world.grant(Some("write")).await;
     (0..200).for_each(|number| world.apply_granted(number, &long(number)));
     world.access_pass().await;
     let before = world.allowed("PutItem");
     let left_out = (0..200).find(|number| !before.contains(&long(*number))).unwrap();
     assert_eq!(world.settled(TABLE).await, "Synced");
-    assert_eq!(world.settled(&path(left_out)).await, "TooManyGrants");
+    assert_eq!(world.settled(&path(left_out)).await, "Refused");
 
     // Its name sorts before all others.
     world.apply_granted(200, &"0".repeat(255));
@@ -115,6 +137,10 @@ async fn grants_beyond_the_quota_fail_alone_and_hold_up_no_revocation() {
     let after = world.allowed("PutItem");
     assert_eq!(Vec::from_iter(before.difference(&after)), ["orders"]);
     assert_eq!(world.ready(TABLE).0, "Synced");
+
+    world.database.iam.0.lock().attached_max = None;
+    world.access_pass().await;
+    assert_eq!(world.allowed("PutItem").len(), 201);
 }
 
 #[tokio::test]

@@ -6,10 +6,11 @@ use stator_operator::controller::{
     scheduled_backup::reconcile_scheduled_backup, table::reconcile_table,
     trigger::reconcile_trigger,
 };
+use stator_operator::crd::manifests;
 
 use crate::{
     access::{GROUP, WEB, review, world},
-    world::{BACKUPS, STORAGE, TABLE, World},
+    world::{BACKUPS, DAX, STORAGE, TABLE, World},
 };
 
 const HOST: &str = "shop/default";
@@ -110,7 +111,9 @@ async fn a_guest_creates_backs_up_restores_and_deletes_its_table() {
     world.delete_with_data(&posts);
     assert_eq!(world.reconciled(&posts).await, None);
     assert!(world.database.table("blog.posts").is_none());
-    assert!(world.api.paths("/namespaces/blog/").iter().all(|path| path.starts_with(GROUP)));
+    let mut children = world.api.paths("/namespaces/blog/");
+    children.retain(|path| !path.starts_with(GROUP));
+    assert_eq!(children, ["/api/v1/namespaces/blog/configmaps/shop.default-dax-sidecar"]);
 }
 
 #[tokio::test]
@@ -303,4 +306,78 @@ async fn quotas_count_the_tables_in_the_database() {
     world.api.remove(&format!("{GROUP}/namespaces/blog/tables/blog.a"));
     assert_eq!(reason("blog.c", units(1)).await, "QuotaExceeded");
     assert!(world.database.table("blog.c").is_none());
+}
+
+#[tokio::test]
+async fn a_guests_sidecar_uses_the_hosts_cache_with_its_identity_and_never_a_key() {
+    let world = shared(json!({})).await;
+    world.api.change(DAX, json!({"spec": {"tls": {"required": true}}}));
+    world.api.refuse(Some(("/blog/configmaps/", "quota")));
+    world.passes(2).await;
+    assert_eq!(world.ready(DAX).0, "Synced", "a guest's quota does not concern the host");
+    world.api.refuse(None);
+    world.passes(1).await;
+    let map = |name: &str| world.api.get(&format!("/api/v1/namespaces/blog/configmaps/{name}"));
+    assert_eq!(map("shop.default-dax-sidecar").unwrap()["data"]["STATOR_REGION"], "us-east-1");
+    let authority = map("shop.default-dax-ca").unwrap().to_string();
+    assert!(authority.contains("BEGIN CERTIFICATE") && !authority.contains("PRIVATE"));
+    let policy = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/default-dax";
+    let clients = || world.api.get(policy).unwrap()["spec"]["ingress"][0]["from"].to_string();
+    assert!(clients().contains(r#""kubernetes.io/metadata.name":"blog""#));
+
+    let (identity, sidecar) = ("stator.dev/identity", "stator.dev/dax-sidecar");
+    let answer = review(&world, "blog", json!({identity: HOST, sidecar: HOST})).await;
+    let patch = String::from_utf8(from_value(answer["patch"].clone()).unwrap()).unwrap();
+    for part in ["=https://dax.shop.svc:", "shop.default-dax-sidecar", "shop.default-dax-ca"] {
+        assert!(patch.contains(part), "{part}: {patch}");
+    }
+    assert!(patch.contains(BLOG_WEB) && !patch.contains(r#""secret"#), "{patch}");
+    for annotations in [
+        json!({sidecar: HOST}),
+        json!({identity: "default", sidecar: HOST}),
+        json!({identity: HOST, sidecar: "other/default"}),
+        json!({identity: HOST, sidecar: "shop/a/b"}),
+        json!({identity: HOST, sidecar: HOST, "stator.dev/dax-sidecar-credentials": "default-root"}),
+    ] {
+        let answer = review(&world, "blog", annotations.clone()).await;
+        assert_eq!(answer["allowed"], false, "{annotations}");
+    }
+    world.admit(json!([])).await;
+    assert!(!clients().contains("blog"));
+}
+
+/// Adds the paths of all texts in `schema` that may name something, with their patterns.
+fn texts(schema: &Value, path: &str, all: &mut Vec<(String, Option<String>)>) {
+    if schema["type"] == "string" && schema.get("enum").is_none() {
+        all.push((path.to_owned(), schema["pattern"].as_str().map(str::to_owned)));
+    }
+    for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
+        texts(inner, &format!("{path}.{name}"), all);
+    }
+    if let Some(items) = schema.get("items") {
+        texts(items, path, all);
+    }
+}
+
+/// A new kind or field must get its check in `plan/guests.rs`, its test above, and its line in the list.
+#[test]
+fn every_field_that_a_guest_can_use_was_checked_for_what_it_names() {
+    let mut found = Vec::new();
+    for (_, text) in manifests().unwrap() {
+        let definition: Value = serde_yaml_ng::from_str(&text).unwrap();
+        let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
+        let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        let mut all = Vec::new();
+        texts(&schema["properties"]["spec"], kind, &mut all);
+        let names_a_host = |(path, pattern): &(String, Option<String>)| {
+            path.ends_with(".storageCluster") && pattern.as_ref().is_none_or(|it| it.contains('/'))
+        };
+        // The other kinds cannot name a cluster of another namespace.
+        if all.iter().any(names_a_host) {
+            found.extend(all.into_iter().map(|(path, _)| path));
+        }
+    }
+    found.sort();
+    let known = include_str!("guest_fields.txt").lines().filter(|line| !line.starts_with('#'));
+    assert_eq!(found, Vec::from_iter(known));
 }

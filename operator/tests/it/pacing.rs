@@ -4,17 +4,32 @@ use std::time::Duration;
 
 use kube::runtime::controller::Action;
 use serde_json::{from_value, json};
-use stator_operator::controller::table::reconcile_watched_table;
+use stator_operator::controller::{
+    access::reconcile_watched_access, dax_cluster::reconcile_watched_dax_cluster,
+    storage_cluster::reconcile_watched_storage_cluster, table::reconcile_watched_table,
+};
 
 use crate::{
+    access::{WEB, world},
     fake_database::Weather,
-    world::{DAX, SETS, STORAGE, TABLE, World},
+    world::{DAX, SECRETS, SETS, STORAGE, TABLE, World},
 };
 
 impl World {
     async fn resync_table(&self) -> Action {
         let seen = from_value(self.api.get(TABLE).unwrap()).unwrap();
         Box::pin(reconcile_watched_table(&seen, None, &self.context)).await.unwrap()
+    }
+
+    /// One resync of both clusters and of access. Returns the number of reads from the API server.
+    async fn resync_clusters(&self) -> usize {
+        let (storage, cache) = (self.api.get(STORAGE).unwrap(), self.api.get(DAX).unwrap());
+        let (storage, cache) = (from_value(storage).unwrap(), from_value(cache).unwrap());
+        self.api.take_reads();
+        Box::pin(reconcile_watched_storage_cluster(&storage, &self.context)).await.unwrap();
+        Box::pin(reconcile_watched_dax_cluster(&cache, &self.context)).await.unwrap();
+        Box::pin(reconcile_watched_access("shop", &self.context)).await.unwrap();
+        self.api.take_reads()
     }
 
     fn cache_image(&self) -> String {
@@ -52,6 +67,38 @@ async fn a_table_at_rest_is_checked_without_the_api_server() {
     world.clock.advance(Duration::from_secs(30));
     world.resync_table().await;
     assert!(world.api.get(TABLE).unwrap()["metadata"]["finalizers"].is_array());
+}
+
+#[tokio::test]
+async fn settled_clusters_need_few_reads_and_still_notice_what_no_watch_reports() {
+    let world = world().await;
+    world.grant(Some("write")).await;
+    // Three keys, the cache's Lease, and the issuer with its keys.
+    assert_eq!(world.resync_clusters().await, 6);
+
+    let root = format!("{SECRETS}default-root");
+    let credentials = || world.api.get(&format!("{SECRETS}default-credentials")).unwrap();
+    let before = credentials();
+    world.api.remove(&root);
+    world.database.iam.0.lock().entities.get_mut(WEB).unwrap().inline.clear();
+    let lease = "/apis/coordination.k8s.io/v1/namespaces/shop/leases/default-dax";
+    world.api.change(lease, json!({"spec": {"holderIdentity": "default-dax-7"}}));
+    world.resync_clusters().await;
+    assert_ne!(credentials()["data"], before["data"]);
+    assert!(!world.entity(WEB).unwrap().inline.is_empty());
+    assert_eq!(world.api.get(DAX).unwrap()["status"]["primary"], "default-dax-7");
+
+    let map = "/api/v1/namespaces/shop/configmaps/default-dax-sidecar";
+    world.resync_clusters().await;
+    world.api.remove(map);
+    assert_eq!(world.resync_clusters().await, 6);
+    world.clock.advance(Duration::from_secs(300));
+    world.resync_clusters().await;
+    assert!(world.api.get(map).is_some());
+
+    world.database.change(|cluster| cluster.groups[0].leader = None);
+    world.resync_clusters().await;
+    assert_ne!(world.ready(STORAGE).0, "Synced");
 }
 
 #[tokio::test]

@@ -8,7 +8,10 @@ use stator_operator::{
     names::{DISPOSABLE_VOLUMES_ANNOTATION, HIBERNATION_ANNOTATION},
 };
 
-use crate::world::{CLAIMS, DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World};
+use crate::{
+    access::review,
+    world::{CLAIMS, DAX, PODS, SECRETS, SETS, STORAGE, TABLE, World},
+};
 
 const RACK_A: &str = "default-storage-a";
 const CACHE: &str = "default-dax";
@@ -277,4 +280,53 @@ async fn pods_get_the_ids_and_claims_the_labels_of_their_spec() {
     assert!(!is_written().await);
     world.api.change(STORAGE, json!({"spec": {"volumeClaimMetadata": null}}));
     assert!(is_written().await);
+}
+
+#[tokio::test]
+async fn the_users_affinity_joins_the_operators_rules_and_never_replaces_them() {
+    let world = World::new();
+    let pool = |name: &str| json!({"key": "pool", "operator": "In", "values": [name]});
+    let terms = ["fast", "large"].map(|name| json!({"matchExpressions": [pool(name)]}));
+    let apart = json!({"labelSelector": {"matchLabels": {"app": "batch"}}, "topologyKey": "rack"});
+    let affinity = json!({
+        "nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}, "podAntiAffinity": {REQUIRED: [apart]},
+    });
+    let racks = json!([{"name": "a", "zone": "one"}, {"name": "b"}, {"name": "c"}]);
+    world.apply(STORAGE, "StorageCluster", json!({"racks": racks, "affinity": affinity}));
+    world.apply(DAX, "DaxCluster", json!({"affinity": affinity}));
+    world.bring_up().await;
+    assert_eq!(template(&world, CACHE)["spec"]["affinity"], affinity);
+    let merged = &template(&world, RACK_A)["spec"]["affinity"];
+    let zone = json!({"key": "topology.kubernetes.io/zone", "operator": "In", "values": ["one"]});
+    let terms = ["fast", "large"].map(|name| json!({"matchExpressions": [zone, pool(name)]}));
+    assert_eq!(merged["nodeAffinity"][REQUIRED]["nodeSelectorTerms"], json!(terms));
+    assert_eq!(merged["podAntiAffinity"][REQUIRED][2], apart);
+}
+
+#[tokio::test]
+async fn with_default_limits_every_container_has_limits_that_cover_its_requests() {
+    let mut world = World::new();
+    let limits = |world: &World, set| {
+        template(world, set)["spec"]["containers"][0]["resources"]["limits"].clone()
+    };
+    world.bring_up().await;
+    assert_eq!([limits(&world, RACK_A), limits(&world, CACHE)], [Value::Null, Value::Null]);
+    world.context.defaults.pods.default_limits = true;
+    let resources = json!({"requests": {"cpu": 4, "memory": "3Gi"}, "limits": {"cpu": "5"}});
+    world.api.change(STORAGE, json!({"spec": {"resources": resources}}));
+    world.pass().await;
+    assert_eq!(limits(&world, RACK_A), json!({"cpu": "5", "memory": "6144Mi"}));
+    assert_eq!(limits(&world, CACHE), json!({"cpu": "2", "memory": "768Mi"}));
+    let answer = review(&world, "shop", json!({"stator.dev/dax-sidecar": "default"})).await;
+    let patch =
+        String::from_utf8(serde_json::from_value(answer["patch"].clone()).unwrap()).unwrap();
+    assert!(patch.contains(r#""limits":{"cpu":"1","memory":"224Mi"}"#), "{patch}");
+}
+
+#[tokio::test]
+async fn a_storage_pod_serves_on_until_its_service_has_dropped_it() {
+    let world = World::new();
+    world.bring_up().await;
+    let container = &template(&world, RACK_A)["spec"]["containers"][0];
+    assert_eq!(container["lifecycle"]["preStop"]["sleep"]["seconds"], 5);
 }

@@ -102,3 +102,24 @@ async fn all_tables_come_back_into_a_cluster_whose_volumes_were_lost() {
     assert_eq!(status["backupLocation"], "s3://bucket/cluster-2");
     assert_eq!(status["restore"]["fromBackups"][0]["tableName"], "orders");
 }
+
+#[tokio::test]
+async fn a_finished_restore_may_stay_in_the_manifest_of_a_table_that_is_applied_again() {
+    let world = World::new();
+    world.bring_up_with_backups().await;
+    world.database.lose_tables();
+    let restore = |id: &str| json!({"location": format!("s3://bucket/other/backups/{id}")});
+    apply_restored(&world, restore("1"));
+    world.pass().await;
+    world.database.change_table("orders", |table| table.tags = Some([].into()));
+    world.api.change(TABLE, json!({"spec": {"tags": []}}));
+    world.passes(3).await;
+    assert_eq!(ready(&world, TABLE), "Synced");
+
+    for (id, reason) in [("1", "Synced"), ("2", "TableExists")] {
+        apply_restored(&world, restore(id));
+        world.passes(2).await;
+        assert_eq!((ready(&world, TABLE), world.database.restores().len()), (json!(reason), 1));
+    }
+    assert!(!world.api.event_reasons().contains(&"RestoreIgnored".to_owned()));
+}

@@ -12,7 +12,7 @@ use stator_operator::controller::{
 
 use crate::{
     fake_state::FakeState,
-    world::{PODS, SECRETS, STORAGE, TABLE, World},
+    world::{PODS, SECRETS, SETS, STORAGE, TABLE, World},
 };
 
 const TRIGGER: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/triggers/audit";
@@ -268,6 +268,45 @@ async fn a_gateway_runs_without_an_identity_once_its_routes_are_valid() {
     for identity in ["AWS_trigger_shop.audit_ARN", "AWS_ACCESS_KEY_ID", "serviceAccountToken"] {
         assert!(!pod.to_string().contains(identity), "{pod}");
     }
+}
+
+#[tokio::test]
+async fn manifests_alone_give_a_gateway_its_provider_and_its_role() {
+    let world = world().await;
+    world.api.change("/apis/stator.dev/v1alpha1", json!({"resources": [{"name": "roles"}]}));
+    let text = include_str!("../../../examples/session-app/todo/declared.yaml");
+    let specs = Vec::from_iter(
+        text.split("\n---\n")
+            .map(|document| serde_yaml_ng::from_str::<Value>(document).unwrap()["spec"].take()),
+    );
+    let [cluster, table, role, gateway] = specs.try_into().unwrap();
+    world.apply(&TABLE.replace("orders", "todos"), "Table", table);
+    world.apply(GATEWAY, "RestGateway", gateway);
+    world.api.change(GATEWAY, json!({"spec": {"scheduling": {"nodeSelector": {"pool": "web"}}}}));
+    assert_eq!(world.settle(GATEWAY).await, "WaitingForRole");
+    world.api.change(STORAGE, json!({"spec": cluster}));
+    world.apply(&TABLE.replace("tables/orders", "roles/todo-user"), "Role", role);
+    world.pass().await;
+    assert_eq!(world.settle(GATEWAY).await, "Synced");
+    let pod = &world.api.get(&format!("{DEPLOYMENTS}web-gateway")).unwrap()["spec"]["template"];
+    assert!(pod.to_string().contains(":role/stator-operator/todo-user"), "{pod}");
+    assert_eq!(pod["spec"]["nodeSelector"]["pool"], "web");
+    let nodes = world.api.get(&format!("{SETS}default-storage-a")).unwrap().to_string();
+    assert!(nodes.contains(r#"{"name":"STATOR_OIDC_ISSUERS","value":"https://login.example"}"#));
+
+    let provider = "oidc-provider/login.example";
+    let declare = async |providers: Value| {
+        world.api.change(STORAGE, json!({"spec": {"identityProviders": providers}}));
+        world.settle(GATEWAY).await;
+        world.entity(provider).map(|it| Vec::from_iter(it.audiences))
+    };
+    let url = "https://login.example";
+    assert_eq!(declare(json!([{"url": url, "clientIDs": ["a", "b"]}])).await.unwrap(), ["a", "b"]);
+    declare(json!([{"url": url, "clientIDs": ["a"], "keys": "given"}])).await;
+    assert_eq!(world.database.iam.0.lock().calls.last().unwrap().parameters["Keys"], "given");
+    // No manifest adds an audience to the API server's provider, which would admit the tokens of other clusters.
+    assert_eq!(declare(json!([{"url": "https://issuer", "clientIDs": ["a"]}])).await, None);
+    assert!(!world.entity("oidc-provider/issuer").unwrap().audiences.contains("a"));
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use stator_operator::{
     metrics::Metrics,
 };
 
-use crate::{fake_api::FakeApi, fake_database::FakeDatabase};
+use crate::{fake_api::FakeApi, fake_database::FakeDatabase, fake_store::FakeStore};
 
 pub(crate) const TABLE: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/tables/orders";
 pub(crate) const STORAGE: &str =
@@ -43,8 +43,13 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> Self {
+        Self::with_store(&FakeStore::default())
+    }
+
+    pub(crate) fn with_store(store: &FakeStore) -> Self {
         let api = FakeApi::default();
-        let database = FakeDatabase::default();
+        let mut database = FakeDatabase::default();
+        database.store = store.clone();
         let clock = ManualWallClock::new(SystemWallClock.now());
         let context = Context::new(
             Kubernetes::new(api.client(), Some("operator-0".to_owned())),

@@ -757,3 +757,21 @@ metadata:
     stator.dev/expected: "exactly one of source and target"
 spec:
   tableName: orders
+---
+apiVersion: stator.dev/v1alpha1
+kind: StorageCluster
+metadata:
+  name: lineage-without-store
+  annotations:
+    stator.dev/expected: "lineage: needs spec.backup"
+spec:
+  lineage: {name: production, restoreLatest: true}
+---
+apiVersion: stator.dev/v1alpha1
+kind: RestGateway
+metadata:
+  name: no-role
+  annotations:
+    stator.dev/expected: "exactly one of role and roleArn"
+spec:
+  routes: [{path: /orders, table: orders, methods: [GET]}]

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     children::{
-        TERMINATION_MESSAGES, container_security_context, extend, pod_security_context, probes,
-        security, with_requests,
+        TERMINATION_MESSAGES, container_security_context, extend, limits::with_limits,
+        pod_security_context, probes, security, with_requests,
     },
     crd::DaxCluster,
     defaults::Defaults,
@@ -52,6 +52,9 @@ pub(super) fn pod(
     }
     if !spec.tolerations.is_empty() {
         extend(&mut pod, json!({"tolerations": spec.tolerations}));
+    }
+    if let Some(affinity) = &spec.affinity {
+        extend(&mut pod, json!({"affinity": affinity}));
     }
     security::require_tls(&mut pod, spec.tls.is_required());
     if let Some(secret) = &upstream.authority_secret {
@@ -95,7 +98,7 @@ fn container(
             {"name": "peer-tls", "mountPath": "/etc/stator/peer-tls", "readOnly": true},
             {"name": "tmp", "mountPath": "/tmp"},
         ],
-        "resources": resources(&spec.resources, memory_bytes),
+        "resources": resources(&spec.resources, memory_bytes, defaults),
     });
     extend(&mut container, probes());
     Ok(container)
@@ -175,8 +178,11 @@ fn spread(names: &DaxNames) -> Value {
 }
 
 /// Requests memory where the user has not: the cache, a quarter more for fragmentation, and 64 MiB for the program and its
-/// connections. There is no limit: a cache that is killed for its memory is worse than one that takes a little too much.
-fn resources(given: &Map<String, Value>, memory_bytes: i128) -> Value {
+/// connections. There is no limit by default: a cache that is killed for its memory is worse than one that takes a little too much.
+fn resources(given: &Map<String, Value>, memory_bytes: i128, defaults: &Defaults) -> Value {
     let mebibytes = (memory_bytes / (1 << 20)) * 5 / 4 + 64;
-    with_requests(given, &json!({"cpu": "50m", "memory": format!("{mebibytes}Mi")}))
+    let resources =
+        with_requests(given, &json!({"cpu": "50m", "memory": format!("{mebibytes}Mi")}));
+    let least = json!({"cpu": "2", "memory": format!("{}Mi", mebibytes * 2)});
+    with_limits(resources, &least, &defaults.pods)
 }

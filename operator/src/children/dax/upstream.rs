@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::{
     crd::{DaxCluster, StorageCluster},
     names::StorageNames,
-    plan::{hibernation, tls},
+    plan::{guests::admitted, hibernation, tls},
 };
 
 /// The endpoint behind the cache, and what it takes to use it.
@@ -27,6 +27,8 @@ pub struct ResolvedUpstream {
     pub callers_secret: String,
     /// Whether the storage cluster hibernates. The cache then has no pods either.
     pub is_hibernating: bool,
+    /// The namespaces that the storage cluster has admitted. Their sidecars may use the cache.
+    pub guests: Vec<String>,
 }
 
 /// Why a DaxCluster has no children yet.
@@ -76,6 +78,7 @@ pub fn resolve(
             key_secret: names.dax_secret(),
             callers_secret: names.credentials_secret(),
             is_hibernating: hibernation::of_dependent(storage).is_some(),
+            guests: admitted(storage).map(|guest| guest.namespace.clone()).collect(),
         });
     }
     let upstream = cluster.spec.upstream.clone().unwrap_or_default();
@@ -91,5 +94,6 @@ pub fn resolve(
         key_secret: need("upstream.credentialsSecretName", upstream.credentials_secret_name)?,
         callers_secret: need("upstream.callersSecretName", upstream.callers_secret_name)?,
         is_hibernating: false,
+        guests: Vec::new(),
     })
 }

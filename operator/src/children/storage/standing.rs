@@ -20,7 +20,7 @@ pub struct Standing {
     pub omits_disposable_volumes: bool,
     /// The same for the replication port, which `spec.replication` also adds.
     pub omits_replication_port: bool,
-    /// The same for the variable with the CPU request, which templates up to release 0.4 lack.
+    /// The same for the variable with the CPU request and for the pause before a stop, which templates up to release 0.4 lack.
     pub omits_cpu_request: bool,
     /// `None`: the pods of a rack only prefer to share a zone.
     pub placement: Option<Placement>,

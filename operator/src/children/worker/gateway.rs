@@ -22,6 +22,7 @@ pub fn workload(spec: &RestGatewaySpec, config: &Value, cluster: &StorageCluster
         variables,
         secrets: Vec::new(),
         resources: spec.resources.clone(),
+        scheduling: spec.scheduling.clone(),
     }
 }
 

@@ -78,5 +78,6 @@ pub fn workload(migration: &Migration, remote: Remote<'_>, cluster: &StorageClus
         variables,
         secrets: secrets(remote),
         resources: spec.resources.clone(),
+        scheduling: spec.scheduling.clone(),
     }
 }

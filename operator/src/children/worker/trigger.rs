@@ -10,7 +10,8 @@ use crate::{
 };
 
 /// The fields of the spec that are not part of the event source mapping.
-const OWN_FIELDS: [&str; 5] = ["table", "paused", "replayFrom", "workers", "resources"];
+const OWN_FIELDS: [&str; 6] =
+    ["table", "paused", "replayFrom", "workers", "resources", "scheduling"];
 
 /// The Secrets that the spec names.
 pub fn secrets(trigger: &Trigger) -> Vec<SecretUse> {
@@ -48,6 +49,7 @@ pub fn workload(trigger: &Trigger, table_name: &str, cluster: &StorageCluster) -
         variables,
         secrets,
         resources: spec.resources.clone(),
+        scheduling: spec.scheduling.clone(),
     }
 }
 

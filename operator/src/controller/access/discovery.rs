@@ -8,6 +8,7 @@ use crate::{
     plan::access::{wanted::Objects, workers::WorkerAccess},
 };
 
+#[derive(PartialEq)]
 pub(super) struct Issuer {
     /// Its URL without `https://`.
     pub(super) name: String,

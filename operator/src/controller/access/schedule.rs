@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 
-use super::{discovery::installed, pods, reconcile_access};
+use super::{discovery::installed, pods, reconcile_watched_access};
 use crate::{
     client::watch_config,
     controller::{Context, ReconcileError, Scope, lanes::PER_LANE},
@@ -70,6 +70,8 @@ async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, c
                 let (Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) =
                     event
                 else {
+                    // A new listing does not name the objects that were deleted since the last watch.
+                    context.rests.access.wake(None);
                     continue;
                 };
                 let mut namespace = object.metadata.namespace.unwrap_or_default();
@@ -85,9 +87,12 @@ async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, c
                     || object.data.pointer("/status/stator/hasGrants").is_some()
                     || context.access.lock().contains_key(&namespace)
                 {
+                    // Also the cache: a guest's namespace may be new, and lack the settings of sidecars.
+                    context.rests.wake(Some(&namespace));
                     due.lock().insert(namespace, Instant::now());
                 }
             }
+            context.rests.access.wake(None);
             tracing::debug!(kind = kind.kind, "the watch failed and is restarted");
         }
         sleep(LATER).await;
@@ -121,7 +126,7 @@ async fn work(due: &Due, context: &Context) {
 }
 
 async fn reconcile(namespace: String, due: &Due, context: &Context) -> String {
-    let result = reconcile_access(&namespace, context).await;
+    let result = reconcile_watched_access(&namespace, context).await;
     let labels = ReconcileLabels {
         kind: "Access",
         result: result.as_ref().map_or_else(ReconcileError::name, |_| "ok"),

@@ -7,7 +7,7 @@ use super::{
     USER_INLINE_SIZE_MAX,
     wanted::{Wanted, document},
 };
-use crate::diff::is_same_json;
+use crate::{diff::is_same_json, names::FIELD_MANAGER};
 
 /// The inline policy that denies everything while a role or user lacks a part of its policies.
 const LOCK: &str = "stator-operator-deny-all";
@@ -22,8 +22,12 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
         let calls = match live.get(entity) {
             None if is_blocked => Vec::new(),
             None => create(entity, settings).into_iter().collect(),
-            // The object was deleted and created again, which revokes its keys.
-            Some(live) if entity.kind == Kind::User && live.owner != settings.owner => {
+            // A user's object was deleted and created again, which revokes its keys. A provider's keys have another source.
+            Some(live)
+                if live.owner != settings.owner
+                    && (entity.kind == Kind::User
+                        || (is_declared(entity, settings) && live.owner.is_some())) =>
+            {
                 delete(entity, live, account)
             }
             Some(live) if is_blocked => match lock(entity, live) {
@@ -43,12 +47,14 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
         };
         all.extend(calls.into_iter().map(|call| (entity.clone(), call)));
     }
-    let knows_issuer = wanted.entities.keys().any(|entity| entity.kind == Kind::Provider);
+    let mut providers = wanted.entities.iter().filter(|(entity, _)| entity.kind == Kind::Provider);
+    let knows_issuer = providers.any(|(entity, settings)| !is_declared(entity, settings));
     // Users and roles go before the policies that they use.
     for (entity, live) in
         live.iter().rev().filter(|(entity, _)| !wanted.entities.contains_key(entity))
     {
-        if entity.kind != Kind::Provider || (knows_issuer && live.owner.is_some()) {
+        let is_former_issuer = knows_issuer && live.owner.is_some();
+        if entity.kind != Kind::Provider || is_former_issuer || is_declared(entity, live) {
             all.extend(
                 delete(entity, live, account).into_iter().map(|call| (entity.clone(), call)),
             );
@@ -93,6 +99,11 @@ pub fn withdrawal(wanted: &Wanted, entity: &Entity, refused: &Call, account: &st
         }
         _ => None,
     }
+}
+
+/// Whether this is a provider of `spec.identityProviders`.
+fn is_declared(entity: &Entity, settings: &Settings) -> bool {
+    entity.kind == Kind::Provider && settings.owner.as_ref().is_some_and(|it| it != FIELD_MANAGER)
 }
 
 fn deny_all() -> String {
@@ -166,6 +177,9 @@ fn update(entity: &Entity, wanted: &Settings, live: &Settings, account: &str) ->
             None => entity.call("Delete*PermissionsBoundary"),
         });
     }
+    let revoked =
+        live.audiences.difference(&wanted.audiences).filter(|_| is_declared(entity, wanted));
+    calls.extend(revoked.map(|id| by_arn("RemoveClientIDFrom*").with("ClientID", id)));
     calls.extend(
         wanted
             .audiences

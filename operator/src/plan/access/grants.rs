@@ -38,8 +38,8 @@ const WRITE: [&str; 7] = [
     "PartiQLDelete",
 ];
 
-/// IAM's quota of policies that are attached to one role.
-const OVERFLOW_POLICIES_MAX: usize = 20;
+/// IAM's quota of policies that are attached to one role. Storage nodes of release 0.4 refuse more than 20.
+const OVERFLOW_POLICIES_MAX: usize = 320;
 /// IAM's quota for the characters of a managed policy.
 const MANAGED_SIZE_MAX: usize = 6_144;
 /// The characters of both statements without their resources, rounded up.

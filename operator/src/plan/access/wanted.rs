@@ -105,6 +105,8 @@ pub struct Wanted {
     pub blocked: BTreeMap<Entity, Health>,
     /// The roles of service accounts that are only losing rights in this plan.
     pub narrowing: BTreeSet<Entity>,
+    /// The public keys that the manifest gives for its identity providers.
+    pub key_sets: BTreeMap<Entity, String>,
     /// What each object depends on, by its uid.
     needs: BTreeMap<String, Vec<Entity>>,
     /// The objects that are not ready even if no call is refused, by their uids.
@@ -134,6 +136,7 @@ impl Wanted {
                     .insert(entity, Settings { document, ..Settings::default() });
             }
         }
+        builder.add_identity_providers();
         builder.add_grants(objects);
         for worker in &objects.workers {
             builder.add_worker(worker);
@@ -261,6 +264,26 @@ impl Builder<'_> {
         }
     }
 
+    /// Adds `spec.identityProviders`, except the API server: its client ids keep the namespaces apart.
+    fn add_identity_providers(&mut self) {
+        for given in &self.cluster.spec.identity_providers {
+            let provider = Entity::new(Kind::Provider, given.url.trim_start_matches("https://"));
+            let owner = self.live.get(&provider).and_then(|live| live.owner.as_deref());
+            if provider == self.provider() || owner == Some(FIELD_MANAGER) {
+                continue;
+            }
+            // Another owner replaces the provider, and so drops the keys that the manifest no longer has.
+            let owner = if given.keys.is_some() { "manifest-with-keys" } else { "manifest" };
+            let settings = Settings {
+                owner: Some(owner.to_owned()),
+                audiences: given.client_ids.iter().cloned().collect(),
+                ..Settings::default()
+            };
+            self.wanted.key_sets.extend(given.keys.clone().map(|keys| (provider.clone(), keys)));
+            self.wanted.entities.insert(provider, settings);
+        }
+    }
+
     fn add_grants(&mut self, objects: &Objects) {
         let host = self.cluster.namespace().unwrap_or_default();
         // By namespace and name.
@@ -362,6 +385,13 @@ impl Builder<'_> {
             return;
         }
         let given = spec.assume_role_policy_document.as_ref();
+        let trusted = self.wanted.entities.keys().filter(|other| {
+            let arn = || other.arn(&self.cluster.spec.account_id);
+            other.kind == Kind::Provider && given.is_some_and(|text| text.contains(&arn()))
+        });
+        for provider in Vec::from_iter(trusted.cloned()) {
+            self.need(&role.metadata, provider);
+        }
         let document =
             given.map(|text| self.confined(text).unwrap_or_else(|| text.clone())).or_else(|| {
                 self.need(&role.metadata, self.provider());

@@ -37,9 +37,12 @@ pub struct ReturningTable {
     pub is_name_taken: bool,
 }
 
-/// `spec.restore`, until the storage nodes have accepted it.
+/// `spec.restore`, or else the restore that the operator has chosen, until the storage nodes have accepted it.
 pub fn due_restore(cluster: &StorageCluster) -> Option<&ClusterRestore> {
-    let wanted = cluster.spec.restore.as_ref()?;
+    let lineage = cluster.lineage();
+    let obsolete = lineage.and_then(|lineage| lineage.obsolete_restore.as_ref());
+    let given = cluster.spec.restore.as_ref().filter(|given| Some(*given) != obsolete);
+    let wanted = given.or_else(|| lineage?.restore.as_ref())?;
     let done = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
     let is_done = done.is_some_and(|done| done.restore == *wanted);
     (!is_done).then_some(wanted)

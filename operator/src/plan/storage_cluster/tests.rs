@@ -1,7 +1,13 @@
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
 use stator_admin_api::NodeState;
 
 use super::*;
-use crate::crd::{StorageClusterSpec, backup_store::ClusterRestore, condition::merge};
+use crate::{
+    crd::{StorageClusterSpec, backup_store::ClusterRestore, condition::merge},
+    plan::founding::FoundingView,
+};
 
 /// Three nodes that are well; `a` leads the only group.
 pub(crate) struct World {

@@ -5,7 +5,7 @@
 
 use crate::{
     crd::table::{OnDemandThroughput, Table, TableSpec, TimeToLive},
-    plan::table_changes::{STREAM_POLICY_FIELD, ServiceTable, managed_fields},
+    plan::table_changes::{RESTORE_TAG, STREAM_POLICY_FIELD, ServiceTable, managed_fields},
 };
 
 /// The removed fields whose settings may still be in force.
@@ -79,7 +79,7 @@ pub(super) fn remains(field: &str, table: &ServiceTable) -> bool {
         STREAM_POLICY_FIELD => has_text(&table.stream_policy),
         "tableClass" => table.table_class != "STANDARD",
         "tableReplicas" => table.has_replicas,
-        "tags" => table.tags.as_ref().is_some_and(|tags| !tags.is_empty()),
+        "tags" => table.tags.as_ref().is_some_and(|tags| tags.keys().any(|key| key != RESTORE_TAG)),
         "timeToLive" => table.time_to_live.as_ref().is_some_and(|expiry| expiry.enabled),
         "vectorIndexes" => !table.vector_indexes.is_empty(),
         // Provisioned and warm throughput have no default to return to.

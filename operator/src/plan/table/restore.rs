@@ -1,4 +1,4 @@
-//! `spec.stator.restore`: the operator restores a table instead of creating it. A table that exists is never taken for a restored one.
+//! `spec.stator.restore`: the operator restores a table instead of creating it. A table that exists counts as restored only by its tag.
 
 use std::time::Duration;
 
@@ -10,11 +10,18 @@ use crate::{
         Reason,
         table::{Table, TableRestoreStatus},
     },
-    plan::restore::{RestoreReport, RestoreSource, RestoreState, text},
+    diff,
+    plan::{
+        restore::{RestoreReport, RestoreSource, RestoreState, text},
+        table_changes::{RESTORE_TAG, TableChange},
+    },
 };
 
 /// After a restore that has left no table, the operator waits so long before it tries again.
 const PAUSE: SignedDuration = SignedDuration::from_secs(600);
+
+/// DynamoDB's quota of tags on a table.
+const TAGS_MAX: usize = 50;
 
 /// What matters for a Table whose manifest has `restore`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,12 +64,41 @@ fn wanted(table: &Table) -> Option<String> {
     Some(text(table.spec.stator.as_ref()?.restore.as_ref()?))
 }
 
+/// The value of [`RESTORE_TAG`] for the manifest's `restore`. A hash, because a tag takes neither every character nor every length.
+fn tag(table: &Table) -> Option<String> {
+    Some(diff::hash(&wanted(table)?.into()))
+}
+
+/// Whether an object with the same `restore` has managed this table, or the table from which a recovery has restored it.
+fn is_tagged(table: &Table, found: &ServiceTable) -> bool {
+    let value = found.tags.as_ref().and_then(|tags| tags.get(RESTORE_TAG));
+    value.is_some() && value == tag(table).as_ref()
+}
+
+/// The change that marks the manifest's `restore` as done. Unlike the status, a tag outlives the object and its namespace.
+pub(super) fn mark(table: &Table, found: &ServiceTable) -> Option<TableChange> {
+    let tags = found.tags.as_ref()?;
+    let has_room = tags.len() < TAGS_MAX || tags.contains_key(RESTORE_TAG);
+    let value = tag(table).filter(|_| has_room && !is_tagged(table, found))?;
+    Some(TableChange::Tag {
+        arn: found.arn.clone(),
+        tags: [(RESTORE_TAG.to_owned(), value)].into(),
+    })
+}
+
 /// Refuses a table that was there before this object restored anything.
-pub(super) fn refuse(observed: &TableObservation) -> Option<TablePlan> {
+pub(super) fn refuse(observed: &TableObservation, found: &ServiceTable) -> Option<TablePlan> {
     let table = &observed.table;
     let source = wanted(table)?;
-    if knows_a_table(table) || is_unfinished(table) {
+    if knows_a_table(table) || is_unfinished(table) || is_tagged(table, found) {
         return None;
+    }
+    // Only an active table shows its tags.
+    if found.status == "CREATING" {
+        let message = format!("table {} is CREATING", table.spec.table_name);
+        let health =
+            Health::Progressing { available: false, reason: Reason::TableNotActive, message };
+        return Some(TablePlan::new(TableStep::Report, health).again(LATER));
     }
     let message = format!(
         "spec.stator.restore: the table {} exists, and is not replaced by {source}: remove this field to manage the table as it \
@@ -153,6 +189,7 @@ pub(super) fn conclude(observed: &TableObservation, plan: &mut TablePlan) {
     let before = before.and_then(|stator| stator.ignored_restore.as_ref());
     if let Some(ignored) = ignored(object, plan.restore.as_ref())
         && before != Some(&ignored)
+        && !plan.service.as_ref().is_some_and(|found| is_tagged(object, found))
     {
         let name = &object.spec.table_name;
         let note = format!("table {name} exists, so spec.stator.restore ({ignored}) has no effect");

@@ -8,6 +8,9 @@ use crate::crd::table::{RecoveryWindow, TableSpec, Tag};
 
 use super::{ServiceTable, TableChange};
 
+/// The operator's own tag, which says that the table has had the `spec.stator.restore` of its manifest.
+pub const RESTORE_TAG: &str = "stator.dev/restore";
+
 /// Expiry of items, as DescribeTimeToLive shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceTimeToLive {
@@ -133,9 +136,15 @@ fn expiry_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> 
 }
 
 fn tags_change(spec: &TableSpec, table: &ServiceTable) -> Option<TableChange> {
-    let wanted = tags(spec.tags.as_ref()?);
+    let mut wanted = tags(spec.tags.as_ref()?);
+    // An adopted spec may have it.
+    wanted.remove(RESTORE_TAG);
     let real = table.tags.as_ref()?;
-    let gone: Vec<String> = real.keys().filter(|key| !wanted.contains_key(*key)).cloned().collect();
+    let gone: Vec<String> = real
+        .keys()
+        .filter(|key| !wanted.contains_key(*key) && *key != RESTORE_TAG)
+        .cloned()
+        .collect();
     if !gone.is_empty() {
         return Some(TableChange::Untag { arn: table.arn.clone(), keys: gone });
     }

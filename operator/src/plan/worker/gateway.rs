@@ -6,7 +6,10 @@ use super::problem;
 use crate::{
     crd::{
         Reason, Table, TableSpec,
+        access::Role,
+        condition::{READY, find},
         rest_gateway::{RestGatewaySpec, RestRoute},
+        table::DEFAULT_STORAGE_CLUSTER,
     },
     plan::Health,
 };
@@ -42,6 +45,29 @@ pub fn configure<'a>(
     let config =
         json!({"roleArn": spec.role_arn, "allowedOrigins": spec.allowed_origins, "routes": routes});
     Ok((cluster.unwrap_or_default(), config))
+}
+
+/// Returns the ARN of the `Role` that `spec.role` names, for a gateway whose tables are in `cluster`.
+///
+/// # Errors
+///
+/// The health of a gateway that would refuse every token.
+pub fn role_arn(name: &str, role: Option<&Role>, cluster: &str) -> Result<String, Health> {
+    let refuse = |text: &str| problem(Reason::WaitingForRole, format!("spec.role: {text}"));
+    let role = role.ok_or_else(|| refuse(&format!("there is no Role {name} in this namespace")))?;
+    if role.spec.stator.storage_cluster.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER) != cluster {
+        return Err(refuse(&format!("Role {name} is in another StorageCluster than the tables")));
+    }
+    let status = role.status.clone().unwrap_or_default();
+    let ready = find(&status.conditions, READY);
+    match status.ack_resource_metadata.and_then(|it| it.arn) {
+        Some(arn) if ready.is_some_and(|ready| ready.is_true()) => Ok(arn),
+        _ => {
+            let why = ready.and_then(|ready| ready.message.as_deref()).unwrap_or("it is new");
+            let message = format!("spec.role: Role {name} is not ready: {why}");
+            Err(Health::Progressing { available: false, reason: Reason::WaitingForRole, message })
+        }
+    }
 }
 
 fn completed(route: &RestRoute, table: &TableSpec) -> Result<Value, &'static str> {

@@ -1,0 +1,197 @@
+//! Reads what the decisions about a cluster's predecessors need, and records the cluster in its backup store.
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+use kube::Resource as _;
+use parking_lot::Mutex;
+
+use super::{Context, storage_cluster::admin};
+use crate::{
+    children::secrets::Keys,
+    crd::{
+        Reason, StorageCluster,
+        lineage::{LineageStatus, Phase},
+    },
+    names::StorageNames,
+    plan::{
+        Health,
+        lineage::{
+            self, Origin,
+            conclusion::{self, BACKUP_NAME, Step},
+            search::{self, Preview, Search},
+        },
+        storage_cluster::{SOON, StorageObservation, StoragePlan, availability, due_restore},
+    },
+    service::{AdminService, Endpoint, ServiceError},
+};
+
+/// A record is sent again after this time, because the store may have lost it.
+const REPEAT_AFTER: SignedDuration = SignedDuration::from_hours(1);
+
+/// The record that each cluster's folder was last given, by the cluster's `NAMESPACE/NAME`.
+#[derive(Default)]
+pub(super) struct Records(Mutex<BTreeMap<String, (Record, Timestamp)>>);
+
+/// The location of a folder, and its origin.
+type Record = (Option<String>, Origin);
+
+impl Records {
+    pub(super) fn forget(&self, names: &StorageNames) {
+        self.0.lock().remove(&names.reference());
+    }
+}
+
+/// Takes the next step towards an established cluster, and makes `plan` follow from it.
+pub(super) async fn follow(
+    observed: &StorageObservation,
+    plan: &mut StoragePlan,
+    keys: &Keys,
+    context: &Context,
+) {
+    if observed.object.spec.backup.is_none() {
+        plan.status.lineage = None;
+        return;
+    }
+    let mut activity = None;
+    if let Ok(view) = &observed.cluster
+        && plan.health.is_available()
+        && plan.health.reason() != Reason::ClusterIdentityChanged
+    {
+        let pass = Pass { observed, keys, context };
+        let before = match plan.status.lineage.take() {
+            Some(known) if known.cluster_id == view.cluster_id => known,
+            _ => match pass.first_phase(&view.cluster_id).await {
+                Ok(phase) => LineageStatus {
+                    cluster_id: view.cluster_id.clone(),
+                    phase,
+                    ..Default::default()
+                },
+                Err(error) => {
+                    // Tables must not begin before the operator knows whether the cluster is new.
+                    let (reason, message) = (Reason::Starting, error.to_string());
+                    plan.health = Health::Progressing { available: false, reason, message };
+                    (plan.restore, plan.again) = (None, Some(SOON));
+                    return;
+                }
+            },
+        };
+        let cluster = &lineage::with_status(&observed.object, Some(&before));
+        plan.status.lineage = Some(match pass.advance(cluster, before.clone(), plan).await {
+            Ok((status, waits_for)) => {
+                activity = waits_for;
+                LineageStatus { problem: None, ..status }
+            }
+            Err(error) => lineage::failed(cluster, before, error.to_string()),
+        });
+    }
+    lineage::report(&observed.object, plan, activity);
+}
+
+struct Pass<'a> {
+    observed: &'a StorageObservation,
+    keys: &'a Keys,
+    context: &'a Context,
+}
+
+impl Pass<'_> {
+    /// Tells a new cluster from one that has served without a record.
+    async fn first_phase(&self, cluster_id: &str) -> Result<Phase, ServiceError> {
+        let cluster = &self.observed.object;
+        let known = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
+        let has_served = (known == Some(cluster_id) && availability(cluster) == Some(true))
+            || (self.observed.has_served && due_restore(cluster).is_none() && {
+                let (region, key) = (&cluster.spec.region, self.keys.operator.access_key());
+                let tables = self.context.clients.tables(&self.endpoint(), region, key);
+                !tables.names().await?.is_empty()
+            });
+        Ok(if has_served { Phase::Unrecorded } else { Phase::Searching })
+    }
+
+    /// Returns the next status once the store has it, and what a restore waits for.
+    async fn advance(
+        &self,
+        cluster: &StorageCluster,
+        before: LineageStatus,
+        plan: &mut StoragePlan,
+    ) -> Result<(LineageStatus, Option<String>), ServiceError> {
+        let ready = self.observed.pods.iter().find(|pod| pod.is_ready && !pod.is_terminating);
+        let admin = admin(cluster, ready.map_or("", |pod| &pod.name), self.keys, self.context);
+        let (mut status, mut step) = (before, None);
+        if !search::is_due(cluster, &status) {
+            status = conclusion::amended(cluster, status);
+            if conclusion::is_due(cluster, &status) {
+                let progress = admin.restore_progress().await?;
+                (status, step) =
+                    conclusion::conclude(cluster, status, &progress, self.observed.now);
+            }
+        } else if plan.may_restore {
+            status = self.search(cluster, &status, &*admin).await?;
+        }
+        if let Some(origin) = lineage::origin(cluster, &status) {
+            self.record((plan.status.backup_location.clone(), origin), &*admin).await?;
+        }
+        let activity = match step {
+            None => None,
+            Some(Step::Wait(activity)) => Some(activity),
+            Some(Step::Repeat) => {
+                plan.status.restore = None;
+                None
+            }
+            Some(Step::BackUp(tables)) => {
+                let (region, key) = (&cluster.spec.region, self.keys.operator.access_key());
+                let backups = self.context.clients.backups(&self.endpoint(), region, key);
+                for table in &tables {
+                    backups.create_backup(table, BACKUP_NAME).await?;
+                }
+                Some("the restored tables are being backed up".to_owned())
+            }
+        };
+        Ok((status, activity))
+    }
+
+    async fn search(
+        &self,
+        cluster: &StorageCluster,
+        before: &LineageStatus,
+        admin: &dyn AdminService,
+    ) -> Result<LineageStatus, ServiceError> {
+        let folders = admin.folders().await?;
+        let search = Search::new(cluster, before, &folders);
+        let preview = match search.location() {
+            None => Preview::default(),
+            Some(location) => match admin.preview_restore(location).await {
+                Err(ServiceError::Refused { message, .. }) => {
+                    Preview { tables: Vec::new(), damage: vec![message] }
+                }
+                preview => preview?,
+            },
+        };
+        let (status, event) = search.outcome(&preview);
+        if let Some(event) = event {
+            self.context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
+        }
+        Ok(status)
+    }
+
+    async fn record(&self, record: Record, admin: &dyn AdminService) -> Result<(), ServiceError> {
+        let (key, now) = (StorageNames::of(&self.observed.object).reference(), self.observed.now);
+        let records = &self.context.records.0;
+        // Removed first: after a lost answer, the store may have either record.
+        let last = records.lock().remove(&key);
+        let time = match last {
+            Some((last, time))
+                if last == record && now.duration_since(time).abs() < REPEAT_AFTER =>
+            {
+                time
+            }
+            _ => admin.record_origin(&record.1).await.map(|()| now)?,
+        };
+        records.lock().insert(key, (record, time));
+        Ok(())
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint::api(&StorageNames::of(&self.observed.object), self.keys.authority.clone())
+    }
+}

@@ -1,0 +1,196 @@
+//! Decides how a storage cluster stands to the lost clusters in its backup store (ADR 0078).
+//!
+//! A new cluster first looks for its predecessors ([`search`]). A restore then lasts until the cluster's own folder has all restored
+//! tables ([`conclusion`]). Only then does the store name the cluster as their successor, so a second loss is safe at any time.
+
+pub mod conclusion;
+mod family;
+pub mod search;
+
+use kube::ResourceExt as _;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Health,
+    storage_cluster::{StoragePlan, due_restore},
+    table::{LATER, annotation, loss::ACCEPT_ANNOTATION},
+};
+use crate::crd::{
+    Reason, StorageCluster,
+    backup_store::ClusterRestore,
+    condition::{Condition, DATA_LOST},
+    lineage::{LineageStatus, Phase, Predecessor},
+};
+
+/// The most names of tables or folders in one message.
+const NAMES_MAX: usize = 5;
+
+/// The folder of one history of a cluster, as the storage nodes list it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Folder {
+    /// Its name in the store.
+    pub folder: String,
+    /// Its URL.
+    pub location: String,
+    /// Whether it belongs to the cluster that was asked.
+    pub is_own: bool,
+    /// Grows whenever a cluster writes backups there. 0 if none ever has.
+    pub last_marker: i64,
+    /// The folders in which a closed history goes on.
+    pub continued_in: Vec<String>,
+    /// `None` if no operator of release 0.5 or later has managed the cluster.
+    pub origin: Option<Origin>,
+    /// Why its origin cannot be read.
+    pub damage: Option<String>,
+}
+
+/// What a cluster's folder records about it (docs/internals/formats-backups.md, "origin.json").
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Origin {
+    /// The namespace of the `StorageCluster`.
+    pub namespace: String,
+    /// The name of the `StorageCluster`.
+    pub name: String,
+    /// `spec.lineage.name`.
+    pub lineage: Option<String>,
+    /// `Restoring`, `Provisional` or `Established`.
+    pub state: Phase,
+    /// The location from which its tables were restored.
+    pub restored_from: Option<String>,
+    /// Its `spec.restore` in words.
+    pub manifest_restore: Option<String>,
+    /// As in [`LineageStatus`].
+    pub loss: Option<String>,
+    /// As in [`LineageStatus`].
+    #[serde(default)]
+    pub predecessors: Vec<Predecessor>,
+    /// As in [`LineageStatus`].
+    #[serde(default)]
+    pub unrelated: Vec<String>,
+}
+
+/// The record that the cluster's folder is to have. `None` until the cluster has looked for its predecessors.
+pub fn origin(cluster: &StorageCluster, status: &LineageStatus) -> Option<Origin> {
+    if matches!(status.phase, Phase::Searching | Phase::Unrecorded) {
+        return None;
+    }
+    let done = cluster.status.as_ref().and_then(|status| status.restore.as_ref());
+    Some(Origin {
+        namespace: cluster.namespace().unwrap_or_default(),
+        name: cluster.name_any(),
+        lineage: cluster.spec.lineage.as_ref().map(|lineage| lineage.name.clone()),
+        state: status.phase,
+        restored_from: done.map(|done| done.restore.location.clone()),
+        manifest_restore: cluster.spec.restore.as_ref().map(restore_text),
+        loss: status.loss.clone(),
+        predecessors: status.predecessors.clone(),
+        unrelated: status.unrelated.clone(),
+    })
+}
+
+/// Whether the manifest has Tables wait until the cluster has the data of its predecessors.
+pub fn waits(cluster: &StorageCluster) -> bool {
+    cluster.spec.is_strict() || cluster.spec.restores_latest()
+}
+
+/// Whether no table may be created or changed now.
+pub fn is_held(cluster: &StorageCluster) -> bool {
+    cluster.lineage().is_some_and(|status| match status.phase {
+        Phase::Searching => waits(cluster) && !is_accepted(cluster, status),
+        Phase::Restoring => true,
+        Phase::Unrecorded | Phase::Provisional | Phase::Established => false,
+    })
+}
+
+/// `cluster` with another `status.lineage`.
+pub fn with_status(cluster: &StorageCluster, lineage: Option<&LineageStatus>) -> StorageCluster {
+    let mut cluster = cluster.clone();
+    cluster.status.get_or_insert_default().lineage = lineage.cloned();
+    cluster
+}
+
+/// Notes why a pass has failed. An error that differs only in its end, as by the id of a request, leaves the status alone.
+pub fn failed(cluster: &StorageCluster, before: LineageStatus, error: String) -> LineageStatus {
+    let start = |text: &str| text.chars().take(100).collect::<String>();
+    let problem = before.problem.clone().filter(|known| start(known) == start(&error));
+    let phase = match before.phase {
+        Phase::Searching if !waits(cluster) => Phase::Unrecorded,
+        phase => phase,
+    };
+    LineageStatus { phase, problem: problem.or(Some(error)), ..before }
+}
+
+/// Makes the plan follow its `status.lineage`: the restore, the condition `DataLost`, and the health. `activity` is what a restore
+/// waits for.
+pub fn report(cluster: &StorageCluster, plan: &mut StoragePlan, activity: Option<String>) {
+    let Some(status) = plan.status.lineage.clone() else { return };
+    let cluster = &with_status(cluster, Some(&status));
+    let is_held = is_held(cluster);
+    let may_begin = plan.may_restore && !(is_held && status.phase == Phase::Searching);
+    plan.restore = due_restore(cluster).filter(|_| may_begin).cloned();
+    let accept = format!(
+        "kubectl annotate -n {} --overwrite storagecluster/{} {ACCEPT_ANNOTATION}={}",
+        cluster.namespace().unwrap_or_default(),
+        cluster.name_any(),
+        status.cluster_id
+    );
+    let reason = Reason::PredecessorNotRestored;
+    let loss = status.loss.as_ref().map(|loss| format!("{loss}; to accept the loss: {accept}"));
+    plan.status
+        .conditions
+        .extend(loss.iter().map(|loss| Condition::new(DATA_LOST, true, reason.as_str(), loss)));
+    if activity.is_some() {
+        plan.again = plan.again.or(Some(LATER));
+    }
+    if !is_held || ![Reason::Synced, Reason::Restoring].contains(&plan.health.reason()) {
+        return;
+    }
+    let available = true;
+    (plan.health, plan.again) = match (status.problem, loss) {
+        (Some(problem), _) => {
+            let mut message = format!("Tables wait for the backup store: {problem}");
+            if status.phase == Phase::Searching {
+                message += &format!("; to start without the data of earlier clusters: {accept}");
+            }
+            let reason = Reason::BackupStoreNotUsable;
+            (Health::Recoverable { available, reason, message }, Some(LATER))
+        }
+        // Each pass reads the predecessor's manifests, and only a person ends this state.
+        (None, Some(message)) => (Health::Recoverable { available, reason, message }, None),
+        (None, None) => {
+            let message = match (activity, due_restore(cluster), status.phase) {
+                (Some(activity), _, _) => activity,
+                (None, Some(due), _) => {
+                    format!("the tables of {} are being restored", due.location)
+                }
+                (None, None, Phase::Restoring) => "the tables are being restored".to_owned(),
+                (None, None, _) => "the backup store is searched for earlier clusters".to_owned(),
+            };
+            (Health::Progressing { available, reason: Reason::Restoring, message }, Some(LATER))
+        }
+    };
+}
+
+/// Whether a person has accepted that this cluster lacks data. Its successor has another id, so the annotation may stay in Git.
+fn is_accepted(cluster: &StorageCluster, status: &LineageStatus) -> bool {
+    annotation(cluster, ACCEPT_ANNOTATION) == Some(status.cluster_id.as_str())
+}
+
+fn restore_text(restore: &ClusterRestore) -> String {
+    match &restore.restore_date_time {
+        Some(time) => format!("{} at {time}", restore.location),
+        None => restore.location.clone(),
+    }
+}
+
+/// The first few of `names`, and how many more there are.
+fn some_of<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    let names = Vec::from_iter(names);
+    let shown = Vec::from_iter(names.iter().take(NAMES_MAX).map(AsRef::as_ref)).join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}

@@ -1,0 +1,284 @@
+//! The controllers with a real storage node and a folder as its backup store. Only the API server lives in memory.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{Child, Command},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use serde_json::{Value, from_value, json};
+use stator_client::{Client, Patience, credentials::Credentials};
+use stator_kit::{
+    clock::{SystemWallClock, WallClock as _},
+    http::{ClientOptions, HttpClient},
+    sigv4::AccessKey,
+    task::TaskOwner,
+};
+use stator_operator::{
+    controller::table::reconcile_table,
+    service::{
+        AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, SignedClients,
+        StateService, TableService,
+    },
+};
+use tokio::time::{Instant, sleep};
+
+use crate::world::{STORAGE, TABLE, World};
+
+const CARTS: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/tables/carts";
+const LIMIT: Duration = Duration::from_secs(180);
+
+fn key() -> AccessKey {
+    AccessKey::new("operator", "secret")
+}
+
+/// Sends all calls of the operator to one node.
+struct Redirected {
+    clients: SignedClients,
+    api: Endpoint,
+    admin: Endpoint,
+}
+
+impl Clients for Redirected {
+    fn tables(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn TableService> {
+        self.clients.tables(&self.api, region, key())
+    }
+
+    fn backups(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn BackupService> {
+        self.clients.backups(&self.api, region, key())
+    }
+
+    fn admin(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn AdminService> {
+        self.clients.admin(&self.admin, region, key())
+    }
+
+    fn readiness(&self, _: SocketAddr) -> BoxFuture<'_, Result<Option<String>, ServiceError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn iam(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn IamService> {
+        self.clients.iam(&self.api, region, key())
+    }
+
+    fn state(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn StateService> {
+        self.clients.state(&self.api, region, key())
+    }
+
+    fn remote_state(&self, _: &Endpoint, region: &str, _: AccessKey) -> Arc<dyn StateService> {
+        self.clients.state(&self.api, region, key())
+    }
+}
+
+/// A storage node. Dropping it kills the process.
+struct Node(Child);
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        drop((self.0.kill(), self.0.wait()));
+    }
+}
+
+/// Starts a node with an empty volume in `folder`. Returns it with its API and admin endpoints.
+async fn start_node(folder: &Path, store: &str) -> (Node, [Endpoint; 2]) {
+    fs::create_dir_all(folder).unwrap();
+    let entry =
+        json!({"accessKeyId": "operator", "secretAccessKey": "secret", "principal": "operator"});
+    fs::write(folder.join("keys.json"), json!({"credentials": [entry]}).to_string()).unwrap();
+    let built = || std::env::current_exe().unwrap().with_file_name("../storage-node");
+    let program = std::env::var_os("STATOR_STORAGE_NODE").map_or_else(built, PathBuf::from);
+    let log = File::create(folder.join("log")).unwrap();
+    let mut command = Command::new(program);
+    command.env_clear().current_dir(folder).stdout(log.try_clone().unwrap()).stderr(log);
+    command.args(["serve", "--data-dir=data", "--credentials-file=keys.json", "--no-rpc"]);
+    command.args(["--node-name=default-storage-a-0", "--peers=default-storage-a-0=127.0.0.1:1"]);
+    command.args(["api", "admin", "ops"].map(|port| format!("--{port}-listen=127.0.0.1:0")));
+    command.args(["--rack=a", "--archive-seconds=1", "--backup-store", store]);
+    let (node, until) = (Node(command.spawn().unwrap()), Instant::now() + LIMIT);
+    loop {
+        let log = fs::read_to_string(folder.join("log")).unwrap();
+        let endpoint = |server: &str| {
+            let (_, rest) = log.split_once(&format!("listening server=\"{server}\""))?;
+            let (address, _) = rest.split_once("address=Some(")?.1.split_once(')')?;
+            Some(Endpoint { url: format!("http://{address}"), authority: None })
+        };
+        if let (Some(api), Some(admin)) = (endpoint("api"), endpoint("admin")) {
+            return (node, [api, admin]);
+        }
+        assert!(Instant::now() < until, "{log}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// One life of the namespace. Dropping it loses everything but the backup store.
+struct Namespace {
+    world: World,
+    client: Client,
+    admin: Arc<dyn AdminService>,
+    _node: Node,
+}
+
+impl Namespace {
+    /// Applies the constant manifests. `orders` has point-in-time recovery, and `carts` only backups.
+    async fn apply(root: &Path, life: &str) -> Self {
+        let store = format!("file://{}/store", root.display());
+        let (node, [api, admin]) = start_node(&root.join(life), &store).await;
+        let (tasks, clock) = (TaskOwner::new("test"), Arc::new(SystemWallClock));
+        let client = Client {
+            http: HttpClient::new(ClientOptions::default(), &tasks),
+            endpoint: api.url.clone(),
+            name: life.to_owned(),
+            region: "us-east-1".to_owned(),
+            service: "dynamodb",
+            credentials: Credentials::Key(key()),
+            clock: clock.clone(),
+            patience: Patience::Long,
+        };
+        let clients = Redirected { clients: SignedClients::new(&tasks, clock, None), api, admin };
+        let admin = clients.admin(&clients.admin, "us-east-1", key());
+        let mut world = World::new();
+        world.context.clients = Arc::new(clients);
+        world.context.defaults.dax_cluster.enabled = false;
+        let lineage = json!({"name": "production", "restoreLatest": true});
+        let spec = json!({
+            "racks": [{"name": "a"}], "backup": {"destination": store}, "lineage": lineage, "reconciliation": "strict",
+        });
+        world.apply(STORAGE, "StorageCluster", spec);
+        world.apply_orders();
+        let mut carts = world.api.get(TABLE).unwrap()["spec"].clone();
+        carts["tableName"] = json!("carts");
+        world.apply(CARTS, "Table", carts);
+        let recovery = json!({"continuousBackups": {"pointInTimeRecoveryEnabled": true}});
+        world.api.change(TABLE, json!({"spec": recovery}));
+        Self { world, client, admin, _node: node }
+    }
+
+    /// Runs the controllers until each of `paths` has this reason.
+    async fn until(&self, paths: &[&str], reason: &str) {
+        let (world, until) = (&self.world, Instant::now() + LIMIT);
+        while paths.iter().any(|path| world.ready(path).0 != reason) {
+            assert!(
+                Instant::now() < until,
+                "{:?}",
+                [STORAGE, TABLE, CARTS].map(|it| world.ready(it))
+            );
+            world.passes(1).await;
+            let carts = from_value(world.api.get(CARTS).unwrap()).unwrap();
+            Box::pin(reconcile_table(&carts, None, &world.context)).await.unwrap();
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    async fn call(&self, operation: &str, request: Value) -> Value {
+        let answer = self.client.call(operation, request.to_string().into_bytes()).await.unwrap();
+        serde_json::from_slice(&answer).unwrap()
+    }
+
+    async fn put(&self, table: &str, id: &str) {
+        let item = json!({"customerId": {"S": id}, "orderId": {"S": "1"}});
+        self.call("PutItem", json!({"TableName": table, "Item": item})).await;
+    }
+
+    /// The items of `table`, without the filler of [`Self::archive`].
+    async fn ids(&self, table: &str) -> Vec<String> {
+        let page = self.call("Scan", json!({"TableName": table, "ConsistentRead": true})).await;
+        let items = page["Items"].as_array().unwrap().iter();
+        let ids = items.map(|item| item["customerId"]["S"].as_str().unwrap().to_owned());
+        let mut ids = Vec::from_iter(ids.filter(|id| id != "filler"));
+        ids.sort();
+        ids
+    }
+
+    fn location(&self) -> String {
+        from_value(self.world.api.get(STORAGE).unwrap()["status"]["backupLocation"].clone())
+            .unwrap()
+    }
+
+    /// Waits until the store has both tables, and all orders so far.
+    async fn archive(&self) {
+        let now = jiff::Timestamp::try_from(SystemWallClock.now()).unwrap();
+        let until = Instant::now() + LIMIT;
+        loop {
+            // An idle cluster archives only up to its last write.
+            self.put("orders", "filler").await;
+            let preview = self.admin.preview_restore(&self.location()).await.unwrap();
+            let time = |name| preview.tables.iter().find(|(it, _)| it == name).and_then(|it| it.1);
+            if time("orders") > Some(now) && time("carts").is_some() {
+                return;
+            }
+            assert!(Instant::now() < until, "{preview:?}");
+            sleep(Duration::from_millis(300)).await;
+        }
+    }
+}
+
+/// All files below `folder` with their contents.
+fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut all = BTreeMap::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            all.append(&mut files(&path));
+        } else {
+            all.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    all
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn a_namespace_that_is_lost_twice_has_all_archived_items_and_damage_means_waiting() {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("lost-{}", std::process::id()));
+    drop(fs::remove_dir_all(&root));
+    fs::create_dir_all(root.join("store")).unwrap();
+    let folder_of = |it: &Namespace| PathBuf::from(it.location().trim_start_matches("file://"));
+    let all = [STORAGE, TABLE, CARTS];
+
+    let first = Box::pin(Namespace::apply(&root, "first")).await;
+    first.until(&all, "Synced").await;
+    first.put("orders", "first").await;
+    first.put("carts", "first").await;
+    first.call("CreateBackup", json!({"TableName": "carts", "BackupName": "nightly"})).await;
+    first.archive().await;
+    let oldest = folder_of(&first);
+    drop(first);
+    let before = files(&oldest);
+
+    let second = Box::pin(Namespace::apply(&root, "second")).await;
+    second.until(&all, "Synced").await;
+    second.put("orders", "second").await;
+    second.archive().await;
+    drop(second);
+
+    let third = Box::pin(Namespace::apply(&root, "third")).await;
+    third.until(&all, "Synced").await;
+    assert_eq!(third.ids("orders").await, ["first", "second"]);
+    assert_eq!(third.ids("carts").await, ["first"]);
+    assert!(third.world.condition(STORAGE, "DataLost").is_null());
+    assert!(files(&oldest) == before, "a successor only reads the folder of its predecessor");
+    let newest = folder_of(&third);
+    drop(third);
+
+    let fourth = Box::pin(Namespace::apply(&root, "fourth")).await;
+    let backups = files(&newest.join("backups")).into_keys();
+    backups
+        .filter(|it| it.extension().is_some_and(|it| it == "gz"))
+        .for_each(|it| fs::remove_file(it).unwrap());
+    fourth.until(&[STORAGE], "PredecessorNotRestored").await;
+    let (_, message) = fourth.world.ready(STORAGE);
+    assert!(message.contains("damaged (Table carts"), "{message}");
+    fs::write(newest.join("origin.json"), "{").unwrap();
+    fourth.world.passes(2).await;
+    let (_, message) = fourth.world.ready(STORAGE);
+    assert!(
+        message.contains("may be a predecessor") && message.contains("origin.json"),
+        "{message}"
+    );
+    assert_eq!(fourth.call("ListTables", json!({})).await["TableNames"], json!([]));
+    drop(fourth);
+    fs::remove_dir_all(root).unwrap();
+}
