@@ -46,6 +46,7 @@ UNSEEN = {
     "operator/src": {
         "degraded_objects",
         "table_data_lost",
+        "storage_cluster_data_lost",
         "last_good_backup_timestamp_seconds",
         "leading",
         "reconcile_duration_seconds_bucket",

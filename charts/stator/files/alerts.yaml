@@ -507,6 +507,15 @@ groups:
           description: >-
             Read the condition DataLost with `kubectl describe tables.stator.dev {{ $labels.table }} --namespace={{ $labels.namespace }}`.
             It names the newest backup, and says how to accept the loss.
+      - alert: StatorPredecessorNotRestored
+        expr: max by (namespace, stator_cluster) (storage_cluster_data_lost{job="stator-operator"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "StorageCluster {{ $labels.stator_cluster }} lacks the data of a lost cluster"
+          description: >-
+            Read the condition DataLost with `kubectl describe storagecluster {{ $labels.stator_cluster }} --namespace={{ $labels.namespace }}`.
+            It names what can be restored, and says how to accept the loss.
       - alert: StatorObjectsDegraded
         expr: max by (namespace, kind) (degraded_objects{job="stator-operator"}) > 0
         for: 15m
