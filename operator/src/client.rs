@@ -26,8 +26,8 @@ pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 /// The server ends a watch after this many seconds. The client allows no more.
 const WATCH_SECONDS: u32 = 290;
 
-/// The server sends a bookmark every minute, so a watch that is silent for this long has lost its connection. It then resumes where
-/// it was. Objects that are known are checked at their own intervals meanwhile.
+/// Most servers send a bookmark every minute, so a watch that is silent for this long may have lost its connection. It then resumes
+/// where it was. Objects that are known are checked at their own intervals meanwhile.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(75);
 
 /// Returns the settings for a watch.

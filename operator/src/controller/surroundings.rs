@@ -38,10 +38,24 @@ pub(super) struct Cache(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// By the namespace of the Tables and their name for the cluster, each with the time at which its reading began.
-    entries: BTreeMap<(String, String), (Timestamp, Arc<Surroundings>)>,
+    /// By the namespace of the Tables and their name for the cluster.
+    entries: BTreeMap<(String, String), Entry>,
     /// Counts the changes of clusters. A reading that overlaps one may be outdated, and is not kept.
     invalidations: u64,
+}
+
+struct Entry {
+    found: Arc<Surroundings>,
+    /// When its reading began.
+    start: Timestamp,
+    /// Whether a Table was told to read it again.
+    is_renewing: bool,
+}
+
+impl Entry {
+    fn is_within(&self, resyncs: u32, context: &Context) -> bool {
+        context.now().duration_since(self.start).unsigned_abs() < context.resync * resyncs
+    }
 }
 
 impl Cache {
@@ -58,10 +72,14 @@ impl Cache {
 }
 
 /// Returns the surroundings that were read within the last resync period, if the cluster has not changed since.
+///
+/// Only one caller gets `None` for older ones, and reads them again. The others keep them meanwhile, for one more period at most.
 pub(super) fn cached(table: &Table, context: &Context) -> Option<Arc<Surroundings>> {
-    let state = context.surroundings.0.lock();
-    let (time, found) = state.entries.get(&key(table))?;
-    is_fresh(*time, context).then(|| Arc::clone(found))
+    let mut state = context.surroundings.0.lock();
+    let entry = state.entries.get_mut(&key(table))?;
+    let is_usable = entry.is_within(if entry.is_renewing { 2 } else { 1 }, context);
+    entry.is_renewing |= !is_usable;
+    is_usable.then(|| Arc::clone(&entry.found))
 }
 
 /// Reads the surroundings from the API server, and keeps them for the other Tables of the cluster.
@@ -97,17 +115,14 @@ pub(super) async fn read(
     let found =
         Arc::new(Surroundings { namespace_deletion_policy, cluster, default_dax, database });
     let mut state = context.surroundings.0.lock();
-    state.entries.retain(|_, (time, _)| is_fresh(*time, context));
+    state.entries.retain(|_, entry| entry.is_within(2, context));
     if found.cluster.is_ok() && state.invalidations == invalidations {
-        state.entries.insert((namespace, name), (start, Arc::clone(&found)));
+        let entry = Entry { found: Arc::clone(&found), start, is_renewing: false };
+        state.entries.insert((namespace, name), entry);
     }
     Ok(found)
 }
 
 fn key(table: &Table) -> (String, String) {
     (table.namespace().unwrap_or_default(), table.spec.storage_cluster().to_owned())
-}
-
-fn is_fresh(time: Timestamp, context: &Context) -> bool {
-    context.now().duration_since(time).unsigned_abs() < context.resync
 }

@@ -70,6 +70,20 @@ async fn a_table_at_rest_is_checked_without_the_api_server() {
 }
 
 #[tokio::test]
+async fn only_one_table_at_a_time_renews_what_all_have_read() {
+    let world = World::new();
+    world.bring_up().await;
+    world.clock.advance(Duration::from_secs(30));
+    world.api.take_reads();
+    world.resync_table().await;
+    let alone = world.api.take_reads();
+    world.clock.advance(Duration::from_secs(30));
+    futures::future::join_all((0..8).map(|_| world.resync_table())).await;
+    assert!(alone > 0);
+    assert_eq!(world.api.take_reads(), alone);
+}
+
+#[tokio::test]
 async fn settled_clusters_need_few_reads_and_still_notice_what_no_watch_reports() {
     let world = world().await;
     world.grant(Some("write")).await;
