@@ -39,7 +39,8 @@ fn no_crate_of_the_node_is_too_large_to_compile_alone() {
     let manifests: Vec<_> =
         manifests.filter(|file| file.starts_with(root().join("storage-node"))).collect();
     assert!(manifests.len() > 30, "only {} crates", manifests.len());
-    for manifest in manifests {
+    // The simulations are all tests.
+    for manifest in manifests.iter().filter(|file| !file.ends_with("sim/Cargo.toml")) {
         let source = manifest.with_file_name("src");
         let count = |text: &str| text.lines().take_while(|line| *line != "mod tests {").count();
         let lines: usize = sources(&source).iter().map(|(_, text)| count(text)).sum();
