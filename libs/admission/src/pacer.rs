@@ -1,8 +1,9 @@
 //! Keeps the requests of one lane from filling the runtime's run queue.
 //!
 //! The runtime polls its tasks in turn. Behind a hundred long queries, a heartbeat or a small read would wait for a hundred time slices.
-//! So a request needs a *turn* of its lane for each poll, and a lane has as many turns as the runtime has threads. After a quantum of
+//! So a request needs a *turn* of its lane to begin a poll, and a lane has as many turns as the runtime has threads. After a quantum of
 //! work, the lane lets the runtime poll its sockets and its other tasks. The lane loses no processor time if nothing else is ready.
+//! The turn passes on as the poll begins, because a poll may wait for the disk while another thread takes over its worker.
 //!
 //! The oldest request gets the next turn. So requests finish one after another, and a waiting one has cost nothing when its client leaves.
 
@@ -45,7 +46,6 @@ struct Claim<'a> {
     pacer: &'a Pacer,
     id: u64,
     has_turn: bool,
-    spent: Duration,
 }
 
 impl Pacer {
@@ -68,15 +68,18 @@ impl Pacer {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         loop {
             let ready = Instant::now();
-            let mut claim = Claim { pacer: self, id, has_turn: false, spent: Duration::ZERO };
+            let mut claim = Claim { pacer: self, id, has_turn: false };
             if poll_fn(|context| claim.poll(context.waker())).await {
                 yield_now().await;
             }
+            drop(claim);
             let began = Instant::now();
             let progress = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
-            claim.spent = began.elapsed();
-            polled(began - ready + claim.spent);
-            drop(claim);
+            let spent = began.elapsed();
+            polled(began - ready + spent);
+            if spent >= CHEAP {
+                self.turns.lock().spent += spent;
+            }
             if let Poll::Ready(output) = progress {
                 return output;
             }
@@ -117,9 +120,6 @@ impl Drop for Claim<'_> {
         if !self.has_turn && !turns.granted.remove(&self.id) {
             turns.waiting.remove(&self.id);
             return;
-        }
-        if self.spent >= CHEAP {
-            turns.spent += self.spent;
         }
         let Some((next, waker)) = turns.waiting.pop_first() else {
             turns.free += 1;
@@ -192,6 +192,13 @@ mod tests {
             let turns = pacer.turns.lock();
             assert_eq!((turns.free, turns.waiting.len(), turns.granted.len()), (2, 0, 0));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_that_waits_for_the_disk_holds_up_no_other_request() {
+        let pacer = Pacer::new(1);
+        let meanwhile = async { pacer.run(pin!(async { "done" }), drop).now_or_never() };
+        assert_eq!(pacer.run(pin!(meanwhile), drop).await, Some("done"));
     }
 
     #[tokio::test(start_paused = true)]
