@@ -259,6 +259,11 @@ fn main() -> Result<()> {
         let measured = options.seconds * u32::try_from(options.rounds)?;
         return deletion::run(&runtime, &options.bin_dir, items, measured);
     }
+    measure_page(&runtime, &options)
+}
+
+/// Measures the rows of the page, or those that `--only` selects.
+fn measure_page(runtime: &Runtime, options: &Options) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let fsync = machine::fsync_time(folder.path())?;
     let servers = runtime.block_on(Servers::start(&options.bin_dir, folder.path()))?;
@@ -283,9 +288,9 @@ fn main() -> Result<()> {
                 connections: row.connections,
                 duration: options.seconds,
             };
-            let before = count_fsyncs(&runtime, row)?;
+            let before = count_fsyncs(runtime, row)?;
             let measured = load.run().with_context(|| row.name.clone())?;
-            if let (Some(before), Some(after)) = (before, count_fsyncs(&runtime, row)?) {
+            if let (Some(before), Some(after)) = (before, count_fsyncs(runtime, row)?) {
                 row.fsync_counts.push(after - before);
             }
             row.rounds.push(measured);
@@ -296,7 +301,7 @@ fn main() -> Result<()> {
         return Ok(());
     }
     let tables = runtime.block_on(machine::tables(&servers))?;
-    let page = page::page(&options, &machine::describe(), &rows, fsync, &tables)?;
+    let page = page::page(options, &machine::describe(), &rows, fsync, &tables)?;
     if let Some(out) = &options.out {
         std::fs::write(out, &page).context("cannot write the page")?;
     }
