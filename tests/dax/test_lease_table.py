@@ -60,6 +60,22 @@ def values(caches: list[Cache], table: str) -> list[tuple[str, str]]:
     return [(answer["Item"]["v"]["S"], outcome(answer)) for answer in answers]
 
 
+def cached_batch(caches: list[Cache], primary: Cache, table: str) -> list[dict[str, dict[str, str]]]:
+    """Writes items whose entries outlive their stream records. A record that overtakes the answer drops its entry."""
+
+    def counts(name: str) -> list[float]:
+        return [cache.metric(f"coherence_{name}_total") for cache in caches]
+
+    for attempt in range(10):
+        keys = [{"pk": {"S": f"{attempt}-{number}"}} for number in range(25)]
+        goal, drops = sum(counts("changes")) + len(keys) * len(caches), counts("drops")
+        primary.client.batch_write_item(RequestItems={table: [{"PutRequest": {"Item": key}} for key in keys]})
+        until("the batch's records", lambda goal=goal: sum(counts("changes")) >= goal)
+        if counts("drops") == drops:
+            return keys
+    pytest.fail("every batch was dropped by its own records")
+
+
 def test_clients_cannot_write_the_lease_through_the_cache(caches: list[Cache]) -> None:
     client = primary_of(caches).client
     arn = client.describe_table(TableName=LEASES)["Table"]["TableArn"]
@@ -94,8 +110,7 @@ def test_entries_outlive_a_rolling_restart_and_a_killed_primary(caches: list[Cac
     # When this change shows, the stream is read.
     direct.put_item(TableName=table, Item={**KEY, "v": {"S": "1"}})
     until("a change past the cache", lambda: values(caches, table) == [("1", "hit")] * 3)
-    keys = [{"pk": {"S": str(number)}} for number in range(25)]
-    primary.client.batch_write_item(RequestItems={table: [{"PutRequest": {"Item": key}} for key in keys]})
+    keys = cached_batch(caches, primary, table)
 
     for cache, how in [*((cache, signal.SIGTERM) for cache in caches), (None, signal.SIGKILL)]:
         wait_for_vouchers(direct)
