@@ -158,7 +158,7 @@ mod tests {
     fn a_profile_without_a_key_is_not_replaced_by_another_key() {
         let endpoint = Uri::from_static(DEFAULT_ENDPOINT);
         let error = default_source(&profiles(), Some("work"), &endpoint).err().unwrap();
-        assert!(error.to_string().starts_with("the profile \"work\" has no"), "{error}");
+        assert!(error.to_string().starts_with("the profile \"work\" lacks"), "{error}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A node on a full disk, which is a file system in memory of a few hundred megabytes.
+//! A node on a full disk, which is a small file system in memory.
 //!
 //! Once this was the end of a node: the process ended, and after a start nobody could free anything.
 
@@ -19,8 +19,10 @@ use crate::streams::{TABLE, latest_stream, read_stream, set_stream};
 const FREE_MIB: u64 = 58;
 /// The size of a segment of the log.
 const SEGMENT_MIB: u64 = 16;
-/// The log that a node keeps on a small disk. A cut never leaves less.
-const LOG_KEPT_MIB: u64 = 2 * SEGMENT_MIB;
+/// A disk whose reserve exceeds [`FREE_MIB`] by a segment.
+const DISK_MIB: u32 = 1_024;
+/// The log that a node keeps on that disk. A cut never leaves less.
+const LOG_KEPT_MIB: u64 = DISK_MIB as u64 / 16;
 
 /// A small file system. Only its own process sees it, and those that enter its namespace. Dropping this removes it.
 pub(crate) struct SmallDisk {
@@ -127,7 +129,7 @@ async fn wait_until_settled(client: &Client, node: &Process) {
 #[tokio::test]
 #[ignore = "cargo xtask test --extended"]
 async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
-    let disk = SmallDisk::new(320);
+    let disk = SmallDisk::new(DISK_MIB);
     let mut node = disk.dev();
     let client = Client::signed();
     node.wait_ready(&client).await;
@@ -213,11 +215,14 @@ async fn a_compaction_that_does_not_fit_ends_early_and_succeeds_after_more_delet
 
     let tables = directory.join("trees/items/tables");
     let files = || tables.read_dir().unwrap().count();
+    // Less than one table file.
+    disk.fill(5);
+    let files_before = files();
     let long_ago = std::time::SystemTime::UNIX_EPOCH;
     std::fs::File::open(&tables).unwrap().set_modified(long_ago).unwrap();
     engine.set_space(stator_engine::Space::Short);
     eventually("rid of the compaction's output", || async {
-        tables.metadata().unwrap().modified().unwrap() != long_ago && files() == 2
+        tables.metadata().unwrap().modified().unwrap() != long_ago && files() == files_before
     })
     .await;
     // These deletions are only in memory, so the retry must flush them first.
@@ -254,7 +259,8 @@ async fn the_status_names_the_stream_that_fills_a_disk_and_a_trim_frees_it() {
     client.call(node.api, "DeleteTable", json!({"TableName": TABLE})).await;
     let trim = json!({"kind": "trimStream", "table": TABLE, "deleted": true});
     eventually("naming the stream", || async {
-        disk.fill(FREE_MIB);
+        // Less than the reserve of a disk this small, whatever compactions have run.
+        disk.fill(40);
         let status = client.admin(node.api, "GET", "/v1/cluster").await.unwrap();
         status["findings"][0]["severity"] == "error" && status["findings"][0]["action"] == trim
     })

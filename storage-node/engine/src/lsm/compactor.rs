@@ -38,7 +38,7 @@ pub(super) struct Compactor<'a> {
     running: VecDeque<Merge>,
     reclaim: Option<Reclaim>,
     health: Health,
-    /// Whether the last estimate has found more garbage than the tree may keep.
+    /// Whether the last estimate has found more garbage than the tree may keep, and enough for writers to wait for.
     has_excess: bool,
     /// What the last estimate has seen, and when.
     surveyed: Option<(Contents, Instant)>,
@@ -210,8 +210,8 @@ impl<'a> Compactor<'a> {
         }
         self.surveyed = Some((contents, now));
         let garbage = garbage::estimate(&view, self.keyspace)?;
-        self.has_excess = garbage.size_bytes > tolerated_bytes;
-        Ok(self.has_excess.then_some(garbage))
+        self.has_excess = garbage.size_bytes > tolerated_bytes.max(disk.file_bytes);
+        Ok((garbage.size_bytes > tolerated_bytes).then_some(garbage))
     }
 
     fn compact(&mut self, now: Instant) -> Result<bool, EngineError> {
