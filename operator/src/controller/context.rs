@@ -167,7 +167,7 @@ impl Context {
         }
     }
 
-    /// The same for a storage cluster.
+    /// Records in the metrics whether a storage cluster lacks its predecessor's data.
     pub(super) fn note_cluster_loss(&self, names: StorageNames, is_lost: bool) {
         let labels = ClusterLabels { namespace: names.namespace, stator_cluster: names.cluster };
         if is_lost {

@@ -61,7 +61,7 @@ pub struct Origin {
     pub restored_from: Option<String>,
     /// Its `spec.restore` in words.
     pub manifest_restore: Option<String>,
-    /// As in [`LineageStatus`].
+    /// Describes the predecessors' data that the cluster lacks.
     pub loss: Option<String>,
     /// As in [`LineageStatus`].
     #[serde(default)]

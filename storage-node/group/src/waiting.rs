@@ -10,7 +10,7 @@ use stator_replication::GroupId;
 /// The group and engine key of an item, and the number of a write's arrival.
 type Position = (GroupId, Bytes, u64);
 
-/// A queue for each item. Every entry belongs to a request that is being served, so their limit bounds the queues.
+/// The writes that wait for each item's latch. Each belongs to a running request, so the limit on requests bounds these queues.
 #[derive(Debug)]
 pub struct Waiting<T> {
     writes: Mutex<BTreeMap<Position, T>>,

@@ -8,7 +8,8 @@ use crate::document::Document;
 use crate::entity::EntityKind;
 use crate::error::{Result, check_quota, ensure, error};
 
-/// AWS allows 20. This many managed policies can name 2,500 tables with the longest names, which the operator's grants need.
+/// The most managed policies that a role may have attached. AWS allows 20.
+/// The operator needs this many to grant one role 2,500 tables with the longest names.
 const ROLE_POLICIES_MAX: usize = 320;
 
 pub(super) fn put_inline(run: &mut Run<'_>) -> Result<Value> {

@@ -1,6 +1,7 @@
 //! Lengthens the pause between elections that fail, for a cause that no measurement shows (ADR 0049). Pure.
 
-/// The most doublings. Four times the usual pause outlasts two syncs of a second, and allows several elections within 30 s.
+/// How often the pause between elections may double.
+/// Four times the usual pause outlasts two syncs of a second, and allows several elections within 30 s.
 const DOUBLINGS_MAX: u64 = 2;
 
 /// Counts the elections that this replica has seen since the last one whose winner has reached it.

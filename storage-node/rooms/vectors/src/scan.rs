@@ -42,7 +42,7 @@ pub(crate) struct Scan {
 pub(crate) enum Slice {
     /// The answer for the router.
     Answer(Searched),
-    /// The time has ended between two candidates. They have no order that the router could continue, so this replica goes on.
+    /// The time slice ended while candidates were being scored. The router cannot resume there, so this replica continues.
     Paused(Scoring),
 }
 
