@@ -40,7 +40,10 @@ pub(super) struct Preparation {
 }
 
 impl Transactions {
-    /// Asks the participants to lock their items. A failure in a contended group leaves the later groups unasked.
+    /// Asks the participants to lock their items.
+    ///
+    /// After an action has failed, the later groups are still asked, without a wait: clients act on the reason of each action.
+    /// They are left unasked only after an error, which refuses the whole request.
     pub(super) async fn prepare_everywhere(
         &self,
         message: &RunMessage,
@@ -71,14 +74,14 @@ impl Transactions {
             answers.push(answer);
         }
         let mut preparation = Preparation::default();
-        if has_locks {
-            let is_in_time = began.elapsed() < REPEATED_WITHIN;
+        if answers.iter().all(|(_, answer)| answer.is_ok()) {
+            let may_repeat = has_locks && began.elapsed() < REPEATED_WITHIN;
             let mut asked = Vec::with_capacity(groups.len());
             for group in contended.chain(others) {
                 asked.push(self.prepare_in(message, attempt, groups, (group, 0), deadline));
             }
             let rest = join_all(asked).await;
-            preparation.should_wait = self.note_conflicts(message, groups, &rest) && is_in_time;
+            preparation.should_wait = self.note_conflicts(message, groups, &rest) && may_repeat;
             answers.extend(rest);
         }
         if preparation.should_wait {

@@ -123,6 +123,21 @@ fn of_two_rivals_with_the_same_condition_exactly_one_wins() {
 }
 
 #[test]
+fn every_failed_condition_is_reported_after_contention() {
+    simulate(async {
+        let counters = Counters::begin(FormatLevel::NEWEST, 4).await;
+        let keys = GROUPS.map(|group| counters.keys_in(group).next().unwrap());
+        let keys = Vec::from_iter(keys.iter().map(String::as_str));
+        join_all((0..12).map(|_| counters.transact(&keys, None))).await;
+        for _ in 0..6 {
+            let cancelled = counters.transact(&keys, Some("attribute_not_exists(n)")).await;
+            assert_eq!(codes(cancelled), [CancellationCode::ConditionalCheckFailed; 3]);
+        }
+        counters.nodes.stop().await;
+    });
+}
+
+#[test]
 fn a_lock_that_stays_cancels_its_waiters_and_an_older_coordinator_waits_for_none() {
     simulate(async {
         let counters = Counters::begin(FormatLevel::NEWEST, 3).await;
