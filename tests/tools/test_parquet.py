@@ -219,6 +219,8 @@ def test_a_copy_reports_what_it_misses_and_a_replay_chooses_its_types_anew(node:
         worker.wait_for_delivery(2)
         said = table.stator("trigger", "status", worker.name, code=None).out
         assert '"total" has the type string' in said and 'no item has the attribute "unitprice"' in said
+        # A replay begins at a whole second, and must not include the record of the trial.
+        time.sleep(1)
         now = datetime.datetime.now(datetime.timezone.utc)
         table.stator("trigger", "replay", worker.name, "--from", now.isoformat())
         await_copies(folder, 2)
