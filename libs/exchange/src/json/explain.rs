@@ -17,6 +17,11 @@ pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
         return Fault::not_utf8(text, error);
     }
     let members = members(text);
+    if !members.is_empty() && members.iter().all(|(_, value)| is_column(value)) {
+        return Fault::new(
+            r#"this JSON has an object for each column, not for each row: in pandas, save it with orient="records""#,
+        );
+    }
     if !members.is_empty() && !members.iter().any(|(_, value)| has_type(value)) {
         let mut typed = Vec::new();
         add_types(text, &mut typed);
@@ -50,6 +55,12 @@ pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
 /// Whether the JSON is an object with the name of a type, as `{"S":"a"}`.
 fn has_type(value: &[u8]) -> bool {
     members(value).iter().any(|(name, _)| TYPES.contains(&name.as_str()))
+}
+
+/// Whether the JSON maps row numbers to values, as pandas saves a column by default.
+fn is_column(value: &[u8]) -> bool {
+    let rows = members(value);
+    !rows.is_empty() && rows.iter().all(|(name, _)| name.parse::<u64>().is_ok())
 }
 
 /// The beginning of some JSON as a message shows it.
@@ -131,6 +142,14 @@ mod tests {
         check(
             r#"{"Item":{"id":"a"}}"#,
             r#"this JSON does not name the types of its values; as DynamoDB JSON it is {"id":{"S":"a"}}"#,
+        );
+    }
+
+    #[test]
+    fn the_default_of_pandas_gets_its_remedy() {
+        check(
+            r#"{"id":{"0":"a","7":"b"},"n":{"0":1,"7":2}}"#,
+            r#"this JSON has an object for each column, not for each row: in pandas, save it with orient="records""#,
         );
     }
 
