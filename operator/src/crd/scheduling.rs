@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Affinity {
-    /// The Kubernetes nodes that the pods need or prefer.
+    /// Schedules the pods by the labels of Kubernetes nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_affinity: Option<NodeAffinity>,
-    /// The pods that they run beside.
+    /// Schedules the pods in the same topology domain as other pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod_affinity: Option<PodAffinity>,
-    /// The pods that they run apart from.
+    /// Schedules the pods in another topology domain than other pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod_anti_affinity: Option<PodAffinity>,
 }
@@ -23,11 +23,11 @@ pub struct Affinity {
 /// Rules about the labels of Kubernetes nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeAffinity {
-    /// What a Kubernetes node must fulfil.
+    /// The pods run only on Kubernetes nodes that match this selector.
     #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub required: Option<NodeSelector>,
-    /// What the scheduler prefers.
+    /// The scheduler prefers Kubernetes nodes that match these terms.
     #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred: Vec<PreferredNodes>,
@@ -37,7 +37,7 @@ pub struct NodeAffinity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeSelector {
-    /// One of them must hold.
+    /// A Kubernetes node must match at least one of these terms.
     #[schemars(length(min = 1))]
     pub node_selector_terms: Vec<NodeTerm>,
 }
@@ -45,10 +45,10 @@ pub struct NodeSelector {
 /// A preference for Kubernetes nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PreferredNodes {
-    /// Its weight.
+    /// The weight of this preference.
     #[schemars(range(min = 1, max = 100))]
     pub weight: i32,
-    /// The preferred nodes.
+    /// The term that a preferred Kubernetes node matches.
     pub preference: NodeTerm,
 }
 
@@ -56,7 +56,7 @@ pub struct PreferredNodes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeTerm {
-    /// All of them must hold.
+    /// The labels must meet all these requirements.
     #[schemars(length(min = 1))]
     pub match_expressions: Vec<Requirement>,
 }
@@ -64,9 +64,9 @@ pub struct NodeTerm {
 /// A condition on one label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Requirement {
-    /// The label.
+    /// The key of the label.
     pub key: String,
-    /// `Gt` and `Lt` are only for Kubernetes nodes.
+    /// How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
     #[schemars(extend("enum" = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]))]
     pub operator: String,
     /// The values to compare with.
@@ -77,11 +77,11 @@ pub struct Requirement {
 /// Rules about other pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PodAffinity {
-    /// All of them must hold.
+    /// The pods run only on Kubernetes nodes that satisfy all these terms.
     #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub required: Vec<PodTerm>,
-    /// What the scheduler prefers.
+    /// The scheduler prefers Kubernetes nodes that satisfy these terms.
     #[serde(rename = "preferredDuringSchedulingIgnoredDuringExecution")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub preferred: Vec<PreferredPods>,
@@ -91,23 +91,23 @@ pub struct PodAffinity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PreferredPods {
-    /// Its weight.
+    /// The weight of this preference.
     #[schemars(range(min = 1, max = 100))]
     pub weight: i32,
-    /// The other pods.
+    /// The term that a preferred Kubernetes node satisfies.
     pub pod_affinity_term: PodTerm,
 }
 
-/// Other pods, and what counts as beside them.
+/// A set of other pods, and the label that defines topology domains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodTerm {
-    /// Selects the pods.
+    /// Selects the other pods.
     pub label_selector: LabelSelector,
-    /// Their namespaces. Absent: this one.
+    /// The namespaces of the other pods. Absent: the namespace of this object.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-    /// Kubernetes nodes with the same value of this label count as one place.
+    /// Kubernetes nodes with the same value of this label form one topology domain.
     #[schemars(length(min = 1))]
     pub topology_key: String,
 }
@@ -116,10 +116,10 @@ pub struct PodTerm {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LabelSelector {
-    /// Labels that they must have.
+    /// Labels that a pod must have.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub match_labels: BTreeMap<String, String>,
-    /// Conditions that they must fulfil.
+    /// Requirements that a pod's labels must meet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub match_expressions: Vec<Requirement>,
 }
@@ -134,7 +134,7 @@ pub struct Scheduling {
     /// Taints that the pods tolerate, as in a pod.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// Rules for their placement, as in a pod.
+    /// The affinity of the pods, as in a pod's spec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 }
@@ -146,18 +146,18 @@ pub struct Toleration {
     /// The key of the taint. Absent: all keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Absent: `Equal`.
+    /// How the taint's value is compared. Absent: `Equal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["Equal", "Exists"]))]
     pub operator: Option<String>,
     /// The value of the taint, for `Equal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// Absent: all effects.
+    /// The effect of the taint. Absent: all effects.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("enum" = ["NoSchedule", "PreferNoSchedule", "NoExecute"]))]
     pub effect: Option<String>,
-    /// For how long a pod stays after a `NoExecute` taint. Absent: for good.
+    /// For how long a pod stays after a `NoExecute` taint. Absent: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub toleration_seconds: Option<i64>,
 }

@@ -56,26 +56,26 @@ spec:
                 description: Further rules for the placement of the pods, as in a pod. The operator's own rules stay.
                 properties:
                   nodeAffinity:
-                    description: The Kubernetes nodes that the pods need or prefer.
+                    description: Schedules the pods by the labels of Kubernetes nodes.
                     properties:
                       preferredDuringSchedulingIgnoredDuringExecution:
-                        description: What the scheduler prefers.
+                        description: The scheduler prefers Kubernetes nodes that match these terms.
                         items:
                           description: A preference for Kubernetes nodes.
                           properties:
                             preference:
-                              description: The preferred nodes.
+                              description: The term that a preferred Kubernetes node matches.
                               properties:
                                 matchExpressions:
-                                  description: All of them must hold.
+                                  description: The labels must meet all these requirements.
                                   items:
                                     description: A condition on one label.
                                     properties:
                                       key:
-                                        description: The label.
+                                        description: The key of the label.
                                         type: string
                                       operator:
-                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                         enum:
                                         - In
                                         - NotIn
@@ -99,7 +99,7 @@ spec:
                               - matchExpressions
                               type: object
                             weight:
-                              description: Its weight.
+                              description: The weight of this preference.
                               format: int32
                               maximum: 100.0
                               minimum: 1.0
@@ -110,23 +110,23 @@ spec:
                           type: object
                         type: array
                       requiredDuringSchedulingIgnoredDuringExecution:
-                        description: What a Kubernetes node must fulfil.
+                        description: The pods run only on Kubernetes nodes that match this selector.
                         properties:
                           nodeSelectorTerms:
-                            description: One of them must hold.
+                            description: A Kubernetes node must match at least one of these terms.
                             items:
                               description: Conditions on the labels of a Kubernetes node.
                               properties:
                                 matchExpressions:
-                                  description: All of them must hold.
+                                  description: The labels must meet all these requirements.
                                   items:
                                     description: A condition on one label.
                                     properties:
                                       key:
-                                        description: The label.
+                                        description: The key of the label.
                                         type: string
                                       operator:
-                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                         enum:
                                         - In
                                         - NotIn
@@ -156,29 +156,29 @@ spec:
                         type: object
                     type: object
                   podAffinity:
-                    description: The pods that they run beside.
+                    description: Schedules the pods in the same topology domain as other pods.
                     properties:
                       preferredDuringSchedulingIgnoredDuringExecution:
-                        description: What the scheduler prefers.
+                        description: The scheduler prefers Kubernetes nodes that satisfy these terms.
                         items:
                           description: A preference about other pods.
                           properties:
                             podAffinityTerm:
-                              description: The other pods.
+                              description: The term that a preferred Kubernetes node satisfies.
                               properties:
                                 labelSelector:
-                                  description: Selects the pods.
+                                  description: Selects the other pods.
                                   properties:
                                     matchExpressions:
-                                      description: Conditions that they must fulfil.
+                                      description: Requirements that a pod's labels must meet.
                                       items:
                                         description: A condition on one label.
                                         properties:
                                           key:
-                                            description: The label.
+                                            description: The key of the label.
                                             type: string
                                           operator:
-                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                             enum:
                                             - In
                                             - NotIn
@@ -200,16 +200,16 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: Labels that they must have.
+                                      description: Labels that a pod must have.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'Their namespaces. Absent: this one.'
+                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  description: Kubernetes nodes with the same value of this label form one topology domain.
                                   minLength: 1
                                   type: string
                               required:
@@ -217,7 +217,7 @@ spec:
                               - topologyKey
                               type: object
                             weight:
-                              description: Its weight.
+                              description: The weight of this preference.
                               format: int32
                               maximum: 100.0
                               minimum: 1.0
@@ -228,23 +228,23 @@ spec:
                           type: object
                         type: array
                       requiredDuringSchedulingIgnoredDuringExecution:
-                        description: All of them must hold.
+                        description: The pods run only on Kubernetes nodes that satisfy all these terms.
                         items:
-                          description: Other pods, and what counts as beside them.
+                          description: A set of other pods, and the label that defines topology domains.
                           properties:
                             labelSelector:
-                              description: Selects the pods.
+                              description: Selects the other pods.
                               properties:
                                 matchExpressions:
-                                  description: Conditions that they must fulfil.
+                                  description: Requirements that a pod's labels must meet.
                                   items:
                                     description: A condition on one label.
                                     properties:
                                       key:
-                                        description: The label.
+                                        description: The key of the label.
                                         type: string
                                       operator:
-                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                         enum:
                                         - In
                                         - NotIn
@@ -266,16 +266,16 @@ spec:
                                 matchLabels:
                                   additionalProperties:
                                     type: string
-                                  description: Labels that they must have.
+                                  description: Labels that a pod must have.
                                   type: object
                               type: object
                             namespaces:
-                              description: 'Their namespaces. Absent: this one.'
+                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
                               items:
                                 type: string
                               type: array
                             topologyKey:
-                              description: Kubernetes nodes with the same value of this label count as one place.
+                              description: Kubernetes nodes with the same value of this label form one topology domain.
                               minLength: 1
                               type: string
                           required:
@@ -285,29 +285,29 @@ spec:
                         type: array
                     type: object
                   podAntiAffinity:
-                    description: The pods that they run apart from.
+                    description: Schedules the pods in another topology domain than other pods.
                     properties:
                       preferredDuringSchedulingIgnoredDuringExecution:
-                        description: What the scheduler prefers.
+                        description: The scheduler prefers Kubernetes nodes that satisfy these terms.
                         items:
                           description: A preference about other pods.
                           properties:
                             podAffinityTerm:
-                              description: The other pods.
+                              description: The term that a preferred Kubernetes node satisfies.
                               properties:
                                 labelSelector:
-                                  description: Selects the pods.
+                                  description: Selects the other pods.
                                   properties:
                                     matchExpressions:
-                                      description: Conditions that they must fulfil.
+                                      description: Requirements that a pod's labels must meet.
                                       items:
                                         description: A condition on one label.
                                         properties:
                                           key:
-                                            description: The label.
+                                            description: The key of the label.
                                             type: string
                                           operator:
-                                            description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                            description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                             enum:
                                             - In
                                             - NotIn
@@ -329,16 +329,16 @@ spec:
                                     matchLabels:
                                       additionalProperties:
                                         type: string
-                                      description: Labels that they must have.
+                                      description: Labels that a pod must have.
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'Their namespaces. Absent: this one.'
+                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
                                   items:
                                     type: string
                                   type: array
                                 topologyKey:
-                                  description: Kubernetes nodes with the same value of this label count as one place.
+                                  description: Kubernetes nodes with the same value of this label form one topology domain.
                                   minLength: 1
                                   type: string
                               required:
@@ -346,7 +346,7 @@ spec:
                               - topologyKey
                               type: object
                             weight:
-                              description: Its weight.
+                              description: The weight of this preference.
                               format: int32
                               maximum: 100.0
                               minimum: 1.0
@@ -357,23 +357,23 @@ spec:
                           type: object
                         type: array
                       requiredDuringSchedulingIgnoredDuringExecution:
-                        description: All of them must hold.
+                        description: The pods run only on Kubernetes nodes that satisfy all these terms.
                         items:
-                          description: Other pods, and what counts as beside them.
+                          description: A set of other pods, and the label that defines topology domains.
                           properties:
                             labelSelector:
-                              description: Selects the pods.
+                              description: Selects the other pods.
                               properties:
                                 matchExpressions:
-                                  description: Conditions that they must fulfil.
+                                  description: Requirements that a pod's labels must meet.
                                   items:
                                     description: A condition on one label.
                                     properties:
                                       key:
-                                        description: The label.
+                                        description: The key of the label.
                                         type: string
                                       operator:
-                                        description: '`Gt` and `Lt` are only for Kubernetes nodes.'
+                                        description: How the label is compared with the values. `Gt` and `Lt` are only for Kubernetes nodes.
                                         enum:
                                         - In
                                         - NotIn
@@ -395,16 +395,16 @@ spec:
                                 matchLabels:
                                   additionalProperties:
                                     type: string
-                                  description: Labels that they must have.
+                                  description: Labels that a pod must have.
                                   type: object
                               type: object
                             namespaces:
-                              description: 'Their namespaces. Absent: this one.'
+                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
                               items:
                                 type: string
                               type: array
                             topologyKey:
-                              description: Kubernetes nodes with the same value of this label count as one place.
+                              description: Kubernetes nodes with the same value of this label form one topology domain.
                               minLength: 1
                               type: string
                           required:
