@@ -232,7 +232,7 @@ groups:
         annotations:
           summary: "The changes of the last {{ $value | humanizeDuration }} are not in the backup store"
           description: >-
-            They would be lost with the cluster, and point-in-time recovery gets a gap when too many wait.
+            They would be lost with the cluster, and the nodes refuse writes once these changes have filled their disks.
             The logs of the nodes say why the store does not take them. Repair the store, or replace its key.
       - alert: StatorBackupsStopped
         expr: max by (namespace, stator_cluster) (stator_backup_warnings{kind="stopped"}) > 0

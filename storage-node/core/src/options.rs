@@ -23,9 +23,9 @@ pub struct Upkeep {
     pub rebuild_after: Duration,
     /// How often changes go to the backup store, for tables with recovery or a running backup.
     pub archive_every: Duration,
-    /// Bytes of changes that wait at most for the backup store in the groups that a node leads. Beyond it the largest are
-    /// dropped.
-    pub archive_waiting_bytes_max: u64,
+    /// The most bytes of changes that wait for the backup store in the groups that a node leads. Beyond it the largest are
+    /// dropped. With `None` they all wait, and a full disk refuses writes.
+    pub archive_waiting_bytes_max: Option<u64>,
     /// The limit of an item collection.
     pub item_collection_bytes: u64,
     /// The most items that the encryption of a table rewrites in one step. Writes that share a latch with one of them wait for it.
@@ -63,8 +63,7 @@ impl Default for Upkeep {
             table_sizes: Duration::from_secs(6 * 60 * 60),
             rebuild_after: Duration::from_secs(15 * 60),
             archive_every: Duration::from_secs(10),
-            // An hour of one megabyte a second.
-            archive_waiting_bytes_max: 4 << 30,
+            archive_waiting_bytes_max: None,
             item_collection_bytes: 10 << 30,
             sweep_step_items: 128,
             store: StoreTiming::default(),

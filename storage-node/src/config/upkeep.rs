@@ -7,6 +7,9 @@ use stator_core::options::{PartitionLimits, ScrubOptions, Upkeep};
 
 use super::QuotaArgs;
 
+/// The limit of `--archive-drop-changes`: an hour of one megabyte a second.
+const ARCHIVE_WAITING_BYTES: u64 = 4 << 30;
+
 /// Times of a node's background work.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct UpkeepArgs {
@@ -32,6 +35,10 @@ pub struct UpkeepArgs {
     /// seconds of writes are lost. Each upload costs requests to the store.
     #[arg(long, env = "STATOR_ARCHIVE_SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub archive_seconds: u64,
+    /// Drop changes when too many wait for the backup store, which leaves a gap in recovery windows. Without this they wait until the disk
+    /// is full, and writes are refused. Use the same on all nodes.
+    #[arg(long, env = "STATOR_ARCHIVE_DROP_CHANGES")]
+    pub archive_drop_changes: bool,
     /// Bytes of items above which a partition is split. Use the same on all nodes.
     #[arg(long, env = "STATOR_PARTITION_SIZE_BYTES", default_value_t = PartitionLimits::default().size_bytes, value_parser = clap::value_parser!(u64).range(65_536..=1 << 50))]
     pub partition_size_bytes: u64,
@@ -68,6 +75,7 @@ impl UpkeepArgs {
             table_sizes: Duration::from_secs(self.table_size_seconds),
             rebuild_after: Duration::from_secs(self.rebuild_after_seconds),
             archive_every: Duration::from_secs(self.archive_seconds),
+            archive_waiting_bytes_max: self.archive_drop_changes.then_some(ARCHIVE_WAITING_BYTES),
             item_collection_bytes: self.item_collection_bytes,
             quotas: self.quotas.into(),
             scrub: ScrubOptions {

@@ -6,12 +6,16 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
 
 use http::StatusCode;
 use serde_json::{Value, json};
 use stator_engine::{DiskEngine, Engine as _, EngineOptions, Journal, Keyspace, WriteBatch};
+use stator_kit::clock::{SystemWallClock, WallClock as _};
 use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
 
+use crate::backups::switch_recovery;
 use crate::harness::{Client, Process, eventually, pk};
 use crate::streams::{TABLE, latest_stream, read_stream, set_stream};
 
@@ -23,6 +27,9 @@ const SEGMENT_MIB: u64 = 16;
 const DISK_MIB: u32 = 1_024;
 /// The log that a node keeps on that disk. A cut never leaves less.
 const LOG_KEPT_MIB: u64 = DISK_MIB as u64 / 16;
+const EARLIEST: &str = "EarliestRestorableDateTime";
+/// The archive retries after 30 s, and then compresses all changes on a low priority.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(300);
 
 /// A small file system. Only its own process sees it, and those that enter its namespace. Dropping this removes it.
 pub(crate) struct SmallDisk {
@@ -279,6 +286,60 @@ async fn the_status_names_the_stream_that_fills_a_disk_and_a_trim_frees_it() {
     assert_eq!(all["readers"][0]["address"], "127.0.0.1", "{all}");
     while client.post_admin(node.api, &path, &all["request"]).await["isComplete"] == false {}
     assert!(read_stream(&client, node.api, &arn).await.0.is_empty());
+    eventually("taking data again", || is_accepted(put("small", 1, 100_000))).await;
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --long"]
+async fn changes_that_wait_for_the_backup_store_fill_the_disk_and_none_is_dropped() {
+    let (disk, folder) = (SmallDisk::new(250), tempfile::tempdir().unwrap());
+    let [store, away] = ["store", "away"].map(|name| folder.path().join(name));
+    std::fs::create_dir(&store).unwrap();
+    let (mut node, client) = (disk.dev(), Client::signed());
+    node.kill();
+    node.args.push(format!("--backup-store=file://{}", store.display()));
+    node.args.push("--archive-seconds=1".to_owned());
+    node.start();
+    node.wait_ready(&client).await;
+    for table in [TABLE, "small"] {
+        client.create_table(node.api, table).await;
+    }
+    switch_recovery(&client, node.api, true).await;
+    let window = async |end: &str| {
+        let table = json!({"TableName": TABLE});
+        let described = client.call(node.api, "DescribeContinuousBackups", table).await;
+        described["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"][end].as_f64()
+    };
+    let latest = || window("LatestRestorableDateTime");
+    eventually("restorable", || async { latest().await > window(EARLIEST).await }).await;
+    let earliest = window(EARLIEST).await;
+
+    std::fs::rename(&store, &away).unwrap();
+    let is_accepted = async |put: Value| {
+        client.try_call(node.api, "PutItem", &put).await.unwrap().0 == StatusCode::OK
+    };
+    for number in 1.. {
+        let item = json!({"pk": {"S": "0"}, "text": item(number, 300_000 + number)["text"]});
+        if !is_accepted(json!({"TableName": TABLE, "Item": item})).await {
+            break;
+        }
+        assert!(number < 2_000, "the changes never fill the disk");
+    }
+    eventually("naming the backup store", || async {
+        disk.fill(40);
+        let status = client.admin(node.api, "GET", "/v1/cluster").await.unwrap();
+        let remedy = status["findings"][0]["remedy"].to_string();
+        status["findings"][0]["severity"] == "error" && remedy.contains("repair the backup store")
+    })
+    .await;
+    let repaired = SystemWallClock.now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+    std::fs::rename(&away, &store).unwrap();
+    let deadline = Instant::now() + CAUGHT_UP_WITHIN;
+    while latest().await < Some(repaired) {
+        assert!(Instant::now() < deadline, "the archive does not catch up");
+        sleep(Duration::from_millis(200)).await;
+    }
+    assert_eq!(window(EARLIEST).await, earliest, "the window has a gap");
     eventually("taking data again", || is_accepted(put("small", 1, 100_000))).await;
 }
 

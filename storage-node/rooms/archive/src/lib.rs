@@ -29,9 +29,9 @@
 //! After a crash, or on another leader, a round restarts with what is left in the change logs. A change may then be in two files,
 //! which does not matter. A leader that was deposed can still put files, with committed changes, but remove nothing.
 //!
-//! While the store is unavailable, records wait on disk up to a limit. Beyond it the leader drops those of the largest partitions
-//! ([`overflow`]) and notes the *gap*: the timestamp up to which the partition's changes are in the store. The table's *span* ends
-//! there. The archive heals when the table begins another span.
+//! While the store is unavailable, records wait on disk, and a full disk refuses writes. With `--archive-drop-changes` they wait only
+//! up to a limit. Beyond it the leader drops those of the largest partitions ([`overflow`]) and notes the *gap*: the timestamp up to
+//! which the partition's changes are in the store. The table's *span* ends there. The archive heals when the table begins another span.
 //!
 //! [`progress`] reports archive progress to other rooms. [`partition_copy`] and [`copier`] copy the items of
 //! a partition.

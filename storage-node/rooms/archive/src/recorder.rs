@@ -354,7 +354,7 @@ impl<'a> Recorder<'a> {
         pause.min(BACK_OFF_MAX)
     }
 
-    /// Measures the backlog. If it exceeds the limit, the largest partitions drop their records.
+    /// Measures the backlog. If it exceeds the limit that the user has chosen, the largest partitions drop their records.
     /// Returns whether any did, which makes `work` stale.
     async fn relieve(&mut self, work: &mut Work<'a>) -> Result<bool, Refusal> {
         work.flush().await?;
@@ -362,8 +362,8 @@ impl<'a> Recorder<'a> {
         self.counts = work.counts();
         let sum = waiting.values().fold(Waiting::default(), |sum, one| sum.and(*one));
         let on_node = self.archive.note_waiting(self.id(), Some(sum));
+        let Some(setting) = self.archive.upkeep.archive_waiting_bytes_max else { return Ok(false) };
         let disk = self.archive.cluster.disks.own.status();
-        let setting = self.archive.upkeep.archive_waiting_bytes_max;
         let limit = limit_bytes(setting, disk.size_bytes, disk.is_short);
         let dropped = dropped(&waiting, on_node.bytes, limit);
         if dropped.is_empty() {
