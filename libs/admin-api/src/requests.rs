@@ -14,7 +14,7 @@ pub struct TroubledRequests {
     pub failed: u64,
     /// The requests whose client left before the answer.
     pub abandoned: u64,
-    /// The requests that admission control refused.
+    /// The requests that were throttled for overload, or until compactions have freed disk space.
     pub refused: u64,
     /// The reads and writes of items that were answered, but slowly.
     pub slow: u64,
@@ -39,6 +39,8 @@ pub enum Stage {
     OtherNode,
     /// This node's replica: its disk, its locks, and the round trip to a majority.
     Replica,
+    /// The delay of writes while a nearly full disk frees the space of deleted and overwritten items.
+    Compaction,
     /// A stage of a later release.
     #[default]
     #[serde(other)]

@@ -77,6 +77,11 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
             "check the network, and the disks and processors of the other nodes",
             Action::Other,
         ),
+        Stage::Compaction => (
+            "waiting for compactions on a nearly full disk",
+            "enlarge the volumes, or write less",
+            reduce,
+        ),
         Stage::Replica => {
             let remedy = format!("check the disk and the CPU limit of {node}, and its network");
             return ("in its replica: disk, locks and replication", remedy, Action::Other);

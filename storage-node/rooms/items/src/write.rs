@@ -31,7 +31,7 @@ use stator_table::Image;
 use stator_table::WriteOperation;
 use stator_table::keys::StorageId;
 use stator_throughput::hot_keys::Access;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::Items;
 use super::decide::{Allowed, Asker, Refused, Verdict, Why, decide};
@@ -121,9 +121,7 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<WriteOutcome, ApiError> {
-        if let Some(turn) = self.turn_of([write], deadline)? {
-            sleep_until(turn).await;
-        }
+        self.await_disks([write], deadline).await?;
         let routed = self
             .route_write(write, Arc::clone(&write.table), self.cluster.request_id(), deadline)
             .await?;

@@ -15,7 +15,7 @@ use stator_model::error::ApiError;
 use stator_model::value::item_size_bytes;
 use stator_replication::{GroupId, NodeId};
 use stator_table::WriteAction;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::Items;
 use super::write::{ItemWrite, RoutedWrite};
@@ -44,10 +44,8 @@ impl Items {
         writes: &[&ItemWrite],
         deadline: Instant,
     ) -> Vec<Result<WriteOutcome, ApiError>> {
-        match self.turn_of(writes.iter().copied(), deadline) {
-            Ok(None) => {}
-            Ok(Some(turn)) => sleep_until(turn).await,
-            Err(error) => return writes.iter().map(|_| Err(error.clone())).collect(),
+        if let Err(error) = self.await_disks(writes.iter().copied(), deadline).await {
+            return writes.iter().map(|_| Err(error.clone())).collect();
         }
         let may_share = self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES;
         let (mut by_node, mut alone) = (BTreeMap::<NodeId, Together<'_>>::new(), Vec::new());

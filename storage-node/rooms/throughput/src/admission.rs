@@ -203,6 +203,11 @@ impl Admitted<'_> {
         let result = tracked(paced).await;
         let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
         self.watch.end = Ok(outcome);
+        if result.is_err() && self.watch.stage == Stage::Compaction {
+            // It was refused instead of a longer wait, which counts towards the slowest stage.
+            self.watch.times.add(Stage::Compaction, SLOW);
+            self.watch.end = Err(Refusal::Overloaded);
+        }
         self.ticket.end(outcome);
         result
     }

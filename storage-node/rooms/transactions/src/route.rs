@@ -13,10 +13,11 @@ use stator_core::Cluster;
 use stator_core::routing::{RouteError, Routed};
 use stator_items::write_message::to_message;
 use stator_kit::task::boxed;
+use stator_model::capacity::write_units;
 use stator_model::error::ApiError;
 use stator_replication::GroupId;
 use stator_table::keys::StorageId;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::{TransactAction, TransactWrite, Transactions};
@@ -37,9 +38,7 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
         let writes = || request.actions.iter().map(|action| &action.write);
-        if let Some(turn) = self.items.turn_of(writes(), deadline)? {
-            sleep_until(turn).await;
-        }
+        self.items.await_disks(writes(), deadline).await?;
         let mut request_id = self.cluster.request_id();
         let (mut record, fingerprint) = match &request.token {
             Some(token) => (record_of_token(&token.token), token.fingerprint),
@@ -81,7 +80,7 @@ impl Transactions {
             match Box::pin(self.cluster.route_on(&routed, deadline, &mut unknown)).await {
                 Ok(written) => {
                     for (write, charge) in writes().zip(&written.charges) {
-                        self.items.charge_disks(write, f64::from(charge.size_bytes) / 1_024.0);
+                        self.items.charge_disks(write, write_units(charge.size_bytes as usize, 0));
                     }
                     return Ok(written);
                 }

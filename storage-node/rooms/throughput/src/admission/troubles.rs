@@ -19,7 +19,7 @@ const REQUESTS_MIN: u64 = 3;
 const TABLES_MAX: usize = 5;
 
 /// The stages that [`StageTimes`] has, in the order of their declaration.
-const STAGES: [Stage; 7] = [
+const STAGES: [Stage; 8] = [
     Stage::Admission,
     Stage::HotItem,
     Stage::Memory,
@@ -27,6 +27,7 @@ const STAGES: [Stage; 7] = [
     Stage::Election,
     Stage::OtherNode,
     Stage::Replica,
+    Stage::Compaction,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
