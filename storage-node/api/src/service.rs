@@ -472,3 +472,6 @@ async fn dispatch_any(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

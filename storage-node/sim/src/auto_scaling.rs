@@ -12,7 +12,7 @@ use stator_replication::GroupId;
 use stator_scaling::{Call, Request};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const PERIOD: Duration = Duration::from_secs(2);
 

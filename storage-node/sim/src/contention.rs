@@ -23,7 +23,7 @@ use stator_table::ReturnValues;
 use stator_table::codec::{attributes_to_bytes, decode_attributes};
 use tokio::time::Instant;
 
-use crate::harness::{GROUPS, Surroundings, TestNodes, write};
+use stator_harness::{GROUPS, Surroundings, TestNodes, write};
 
 const NAME: &str = "counters";
 /// Counts the write, and notes its id and that of the write before it.

@@ -28,7 +28,7 @@ use stator_table::{Image, ReturnValues, StoredItem, TableKey};
 use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const OLD: [u8; 32] = [1; 32];
 const NEW: [u8; 32] = [2; 32];

@@ -12,7 +12,7 @@ use stator_health::fitness::judge::UnfitReason;
 use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{GROUPS, Surroundings, TestNodes, simulate, write};
+use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 
 const FIVE_SECONDS: Duration = Duration::from_secs(5);
 

@@ -11,7 +11,7 @@ use stator_identities::{CONFIRM_EVERY, plan};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate};
+use stator_harness::{TestNodes, simulate};
 
 const ROW: &str = "secret/access-key/A";
 

@@ -1,6 +1,6 @@
 //! Simulations of whole nodes, with a module for each room whose behaviour they test.
 //!
-//! `harness` runs real nodes on one thread, over memory, a simulated network and simulated time. A history depends only on its seed.
+//! `stator_harness` runs real nodes on one thread, over memory, a simulated network and simulated time. A history depends only on its seed.
 //! This crate is one test program, so the rooms are optimised once and their own unit tests compile unoptimised.
 
 #![cfg(test)]
@@ -11,7 +11,6 @@ mod backups;
 mod contention;
 mod encryption;
 mod global;
-mod harness;
 mod health;
 mod identities;
 mod membership;

@@ -22,7 +22,7 @@ use stator_throughput::admission::{Kind, Scope};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::harness::{GROUPS, Surroundings, TestNodes, simulate, write};
+use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 
 const COST: Duration = Duration::from_millis(40);
 /// Requests a second, on three processors. One group has two of a table's four partitions, so its leader is overloaded first.

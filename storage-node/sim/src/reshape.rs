@@ -8,4 +8,3 @@ mod endings;
 mod history;
 mod side_by_side;
 mod steps;
-mod testing;

@@ -16,7 +16,7 @@ use stator_formats::FormatLevel;
 use stator_replication::{GroupId, NodeId, PieceStart, Sight};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Guarding, Surroundings, TestNodes, simulate, write};
+use stator_harness::{Guarding, Surroundings, TestNodes, simulate, write};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const ONE: NodeId = ALL[0];

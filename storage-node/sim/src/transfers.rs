@@ -23,7 +23,7 @@ use stator_replication::GroupId;
 use stator_table::keys::hash_range;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const ITEMS: usize = 40;
 

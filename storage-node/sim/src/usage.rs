@@ -14,7 +14,7 @@ use stator_usage::ledger::DAYS_MAX;
 use stator_usage::{SAVE_EVERY, SAVE_WITHIN};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Surroundings, TestNodes, simulate};
+use stator_harness::{Surroundings, TestNodes, simulate};
 
 async fn booked_reads(node: &Database) -> f64 {
     node.usage.ledger().report(DAYS_MAX).await.unwrap().iter().map(|day| day.read_units).sum()

@@ -23,7 +23,7 @@ use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource as _;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{GROUPS, Guarding, Line, Surroundings, TestNodes, write};
+use stator_harness::{GROUPS, Guarding, Line, Surroundings, TestNodes, write};
 
 const NAMES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const SECOND: Duration = Duration::from_secs(1);

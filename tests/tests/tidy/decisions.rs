@@ -50,9 +50,10 @@ const ALLOWED: &[&str] = &[
 
 fn is_product(path: &str) -> bool {
     let is_tool = path.starts_with("tools/xtask/") || path.starts_with("tools/packaging/");
-    let is_test = ["tests/", "tests.rs", "_test.rs", "testing", "storage-node/sim/"]
-        .iter()
-        .any(|part| path.contains(part));
+    let is_test =
+        ["tests/", "tests.rs", "_test.rs", "testing", "storage-node/sim/", "storage-node/harness/"]
+            .iter()
+            .any(|part| path.contains(part));
     path.contains("/src/") && !is_tool && !is_test
 }
 

@@ -7,8 +7,6 @@ use super::{files, root};
 
 /// A crate of the storage node above this size takes too long to compile after an edit. Its tests do not count.
 const CRATE_LINES_MAX: usize = 13_000;
-/// The simulations are all tests, but an edit recompiles them as one crate.
-const SIMULATION_LINES_MAX: usize = 14_000;
 const CORE_FIELDS_MAX: usize = 15;
 
 /// Returns the source files below `folder` with their texts, without the files that have only tests.
@@ -42,12 +40,10 @@ fn no_crate_of_the_node_is_too_large_to_compile_alone() {
         manifests.filter(|file| file.starts_with(root().join("storage-node"))).collect();
     assert!(manifests.len() > 30, "only {} crates", manifests.len());
     for manifest in manifests {
-        let is_simulation = manifest.ends_with("sim/Cargo.toml");
-        let lines_max = if is_simulation { SIMULATION_LINES_MAX } else { CRATE_LINES_MAX };
         let source = manifest.with_file_name("src");
         let count = |text: &str| text.lines().take_while(|line| *line != "mod tests {").count();
         let lines: usize = sources(&source).iter().map(|(_, text)| count(text)).sum();
-        assert!((1..=lines_max).contains(&lines), "{} has {lines} lines", source.display());
+        assert!((1..=CRATE_LINES_MAX).contains(&lines), "{} has {lines} lines", source.display());
     }
 }
 

@@ -47,6 +47,7 @@ fn plain_cargo_test_covers_every_product_crate() {
         left_out.collect::<Vec<_>>(),
         [
             "stator-storage-node-frozen",
+            "stator-storage-node-harness",
             "stator-storage-node-layers",
             "stator-tests",
             "stator-workloads",

@@ -14,7 +14,7 @@ use stator_replication::PartitionId;
 use stator_table::StoredItem;
 use stator_table::keys::hash_range;
 
-use crate::harness::TestNodes;
+use stator_harness::TestNodes;
 
 /// A line of a file: an item, or a change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use super::contents::{Files, Line, merged, stored};
 use super::write;
-use crate::harness::{GROUPS, TestNodes, assert_repeats, simulate};
+use stator_harness::{GROUPS, TestNodes, assert_repeats, simulate};
 
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 24;

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::contents::{Files, Line, merged, stored};
 use super::write;
-use crate::harness::{GROUPS, Surroundings, TestNodes, simulate};
+use stator_harness::{GROUPS, Surroundings, TestNodes, simulate};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -136,7 +136,7 @@ fn an_archive_that_ends_leaves_nothing_behind() {
 #[ignore = "cargo xtask test --extended"]
 fn too_many_changes_are_dropped_and_a_new_span_heals_the_archive() {
     simulate(async {
-        let upkeep = Upkeep { archive_waiting_bytes_max: 20_000, ..upkeep() };
+        let upkeep = Upkeep { archive_waiting_bytes_max: Some(20_000), ..upkeep() };
         let nodes = TestNodes::start(3, upkeep).await;
         nodes.create_table("orders").await;
         let table = nodes.archive("orders", Some(5)).await;

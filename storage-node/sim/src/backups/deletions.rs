@@ -18,7 +18,7 @@ use super::store_faults::{
     DELETION_DELAY, back_up, check, contents, control, delete_backup, is_available, start,
     write_for,
 };
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -23,7 +23,7 @@ use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::restored_as_of::{as_of, read, versions_of};
-use crate::harness::{GROUPS, TestNodes, simulate, write};
+use stator_harness::{GROUPS, TestNodes, simulate, write};
 
 const SOON: Duration = Duration::from_secs(60);
 const KEYS: u32 = 60;

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::moments::switch_recovery_on;
 use super::restored_as_of::read;
-use crate::harness::{Surroundings, TestNodes, simulate, write};
+use stator_harness::{Surroundings, TestNodes, simulate, write};
 
 #[test]
 fn it_has_the_last_write_of_a_group_whose_stamps_are_ahead() {

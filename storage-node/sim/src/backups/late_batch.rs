@@ -13,7 +13,7 @@ use stator_replication::GroupId;
 use stator_table::keys::hash_prefix;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate};
+use stator_harness::{TestNodes, simulate};
 
 #[test]
 fn a_batch_that_waits_until_clients_may_write_is_refused() {

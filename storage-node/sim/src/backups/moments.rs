@@ -15,7 +15,7 @@ use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
 use super::restored_as_of::{Restored, read, versions_of};
-use crate::harness::TestNodes;
+use stator_harness::TestNodes;
 
 const SOON: Duration = Duration::from_secs(120);
 /// The table is read as it was just before and at so many changes. The last change is among them.

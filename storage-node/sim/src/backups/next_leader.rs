@@ -13,7 +13,7 @@ use stator_replication::GroupId;
 use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const SOON: Duration = Duration::from_secs(60);
 

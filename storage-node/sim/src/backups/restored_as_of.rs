@@ -51,7 +51,7 @@ use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
 use super::moments::switch_recovery_on;
-use crate::harness::{GROUPS, Surroundings, TestNodes, assert_repeats, simulate, write};
+use stator_harness::{GROUPS, Surroundings, TestNodes, assert_repeats, simulate, write};
 
 const SEEDS: u64 = 6;
 /// A bug has to be noticed within so many dense histories.

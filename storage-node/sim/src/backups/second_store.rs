@@ -18,7 +18,7 @@ use stator_model::operations::{JobId, RestoreTableFromBackupRequest};
 use stator_replication::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const MISSING_FOR: Duration = Duration::from_secs(20);

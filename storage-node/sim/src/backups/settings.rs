@@ -15,7 +15,7 @@ use stator_formats::FormatLevel;
 use stator_reshape::plan::Shape;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{GROUPS, TestNodes, simulate};
+use stator_harness::{GROUPS, TestNodes, simulate};
 
 async fn set_recovery_days(nodes: &TestNodes, days: u32) {
     let recovery = json!({"PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": days});

@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep};
 
 use super::moments::switch_recovery_on;
 use super::restored_as_of::{Restored, Versions, read, versions_of};
-use crate::harness::{Surroundings, TestNodes, simulate, write};
+use stator_harness::{Surroundings, TestNodes, simulate, write};
 
 const SOON: Duration = Duration::from_secs(60);
 const SECOND: Duration = Duration::from_secs(1);

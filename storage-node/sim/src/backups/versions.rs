@@ -22,7 +22,7 @@ use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
 
 use super::moments::{restorable, switch_recovery_on};
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 const REGION: &str = "us-east-1";
 

@@ -23,7 +23,7 @@ use stator_table::keys::after_prefix;
 use tokio::time::{Instant, sleep};
 
 use super::{Counter, Counters, number, soon};
-use crate::harness::{GROUPS, assert_repeats, simulate, write};
+use stator_harness::{GROUPS, assert_repeats, simulate, write};
 
 const SEEDS: u64 = 6;
 const CLIENTS: usize = 24;

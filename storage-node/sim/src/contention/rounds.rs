@@ -12,7 +12,7 @@ use stator_replication::RequestId;
 use tokio::time::{sleep, timeout};
 
 use super::{Counter, Counters, soon};
-use crate::harness::{GROUPS, simulate, write};
+use stator_harness::{GROUPS, simulate, write};
 
 const FALSE: Option<&str> = Some("n < :one");
 const MOMENT: Duration = Duration::from_millis(20);

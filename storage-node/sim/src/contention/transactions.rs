@@ -16,7 +16,7 @@ use stator_transactions::{TransactAction, TransactWrite, TransactionToken};
 use tokio::time::Instant;
 
 use super::{Counters, soon};
-use crate::harness::{GROUPS, simulate};
+use stator_harness::{GROUPS, simulate};
 
 impl Counters {
     /// Counts in all `keys` at once, with a token as an SDK does.

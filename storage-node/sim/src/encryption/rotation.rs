@@ -16,7 +16,7 @@ use stator_table::keys::StorageId;
 use stator_table::{Image, TableKey};
 
 use super::{NEW, OLD, settled, soon, with_master_key};
-use crate::harness::{simulate, write};
+use stator_harness::{simulate, write};
 
 #[test]
 fn the_master_key_in_the_file_is_adopted_after_the_one_in_use_was_overwritten() {

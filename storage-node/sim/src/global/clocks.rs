@@ -5,7 +5,7 @@ use tokio::time::sleep;
 
 use super::returns::holds_only_without;
 use super::world::{PAST_SECONDS, SECOND, World};
-use crate::harness::simulate;
+use stator_harness::simulate;
 
 #[test]
 #[ignore = "cargo xtask test --extended"]

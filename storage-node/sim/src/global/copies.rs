@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::returns::{await_collected, holds_only_without};
 use super::world::{NAMES, SECOND, TABLE, World, holds_soon};
-use crate::harness::{Line, simulate};
+use stator_harness::{Line, simulate};
 
 /// Two Regions, of which the first has a table with an item.
 async fn with_item(level: FormatLevel, seed: u64) -> Arc<World> {

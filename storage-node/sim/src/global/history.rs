@@ -17,7 +17,7 @@ use stator_transactions::{TransactAction, TransactWrite};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::world::{SECOND, TABLE, World, holds_soon};
-use crate::harness::{assert_repeats, simulate, write};
+use stator_harness::{assert_repeats, simulate, write};
 
 const AHEAD_MILLIS: [u64; 3] = [0, 700, 300];
 /// A write that begins so long after the end of another has the greater timestamp.

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::returns::holds_only_without;
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
-use crate::harness::{Line, simulate};
+use stator_harness::{Line, simulate};
 
 #[test]
 #[ignore = "cargo xtask test --extended"]

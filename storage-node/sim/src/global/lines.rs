@@ -6,7 +6,7 @@ use stator_replication::{GroupId, NodeId};
 use tokio::time::sleep;
 
 use super::world::{NAMES, SECOND, World, holds_soon};
-use crate::harness::{Line, simulate};
+use stator_harness::{Line, simulate};
 
 #[test]
 #[ignore = "cargo xtask test --extended"]

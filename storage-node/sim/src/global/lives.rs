@@ -15,7 +15,7 @@ use stator_kit::testing::assert_caught;
 use tokio::time::sleep;
 
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World};
-use crate::harness::{Line, TestNodes, simulate, write};
+use stator_harness::{Line, TestNodes, simulate, write};
 
 type Outcome = Result<(), String>;
 

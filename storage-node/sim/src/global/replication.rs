@@ -14,7 +14,7 @@ use stator_table::WriteAction;
 use tokio::time::sleep;
 
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
-use crate::harness::{simulate, write};
+use stator_harness::{simulate, write};
 
 #[test]
 fn a_write_that_changes_nothing_locally_still_wins_and_nothing_travels_back() {

@@ -7,7 +7,7 @@ use stator_group::faults::Fault;
 use tokio::time::sleep;
 
 use super::world::{SECOND, TABLE, World, holds_soon};
-use crate::harness::{simulate, write};
+use stator_harness::{simulate, write};
 
 pub(super) fn holds_only_without(fault: Fault, history: impl AsyncFn() -> bool) {
     assert!(simulate(history()));

@@ -7,7 +7,7 @@ use stator_catalog::message::ControlOperation;
 use stator_database::Database;
 
 use super::world::{NAMES, TABLE, World, holds_soon};
-use crate::harness::simulate;
+use stator_harness::simulate;
 
 const READS: &str = "ReplicaProvisionedReadCapacityAutoScalingSettings";
 const WRITES: &str = "ReplicaProvisionedWriteCapacityAutoScalingSettings";

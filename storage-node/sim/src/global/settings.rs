@@ -5,7 +5,7 @@ use stator_catalog::message::ControlOperation;
 use tokio::time::sleep;
 
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
-use crate::harness::simulate;
+use stator_harness::simulate;
 
 fn units(read: u64, write: u64) -> Value {
     json!({"ReadCapacityUnits": read, "WriteCapacityUnits": write})

@@ -27,7 +27,7 @@ use stator_table::codec::decode_attributes;
 use stator_table::replicated::VersionedItem;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::harness::{self, Surroundings, TestNodes, write};
+use stator_harness::{Surroundings, TestNodes, write};
 
 pub(super) const TABLE: &str = "Things";
 pub(super) const NAMES: [&str; 3] = ["a-1", "b-1", "c-1"];
@@ -42,7 +42,7 @@ pub(crate) struct World {
     /// The nodes, by Region, that reach no other Region.
     pub(super) walled_in: Mutex<BTreeSet<(usize, NodeId)>>,
     /// The round trip and the bandwidth between any two Regions.
-    pub(super) line: Mutex<harness::Line>,
+    pub(super) line: Mutex<stator_harness::Line>,
     /// The items in all answers so far, by source.
     pub(super) sent: Mutex<[usize; 3]>,
     /// The nodes, by Region, that have fetched items.
@@ -70,7 +70,7 @@ impl RegionTransport for Line {
                 (!is_cut && !world.walled_in.lock().contains(&(self.caller, self.node)))
                     .then_some(())
             };
-            let harness::Line { round_trip, megabits, .. } = *world.line.lock();
+            let stator_harness::Line { round_trip, megabits, .. } = *world.line.lock();
             sleep(round_trip / 2).await;
             is_open()?;
             let answer =
@@ -130,7 +130,7 @@ impl World {
             regions,
             cuts: Mutex::default(),
             walled_in: Mutex::default(),
-            line: Mutex::new(harness::Line::new(50, None)),
+            line: Mutex::new(stator_harness::Line::new(50, None)),
             sent: Mutex::default(),
             fetchers: Mutex::default(),
         });

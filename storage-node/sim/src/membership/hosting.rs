@@ -14,7 +14,7 @@ use stator_membership::hosting::{Move, moves};
 use stator_replication::{GroupId, NodeId};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{GROUPS, Surroundings, TestNodes, simulate, write};
+use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 
 const SOON: Duration = Duration::from_secs(30);
 /// Items that every replica has before the group moves.

@@ -10,7 +10,7 @@ use stator_database::Database;
 use stator_formats::FormatLevel;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Surroundings, TestNodes, simulate, write};
+use stator_harness::{Surroundings, TestNodes, simulate, write};
 
 const REBUILD_AFTER: Duration = Duration::from_secs(20);
 

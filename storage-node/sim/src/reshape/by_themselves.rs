@@ -15,7 +15,7 @@ use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, control, create, delete, query, scan, soon, source};
-use crate::harness::{TestNodes, simulate};
+use stator_harness::{TestNodes, simulate};
 
 async fn start(level: FormatLevel, size_bytes: u64, writes: u64, window_millis: u64) -> TestNodes {
     let window = Duration::from_millis(window_millis);

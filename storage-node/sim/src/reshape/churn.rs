@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::clients::NAME;
 use super::history::{History, level_of, number_in};
 use crate::backups::moments::{check_moments, restorable, switch_recovery_on};
-use crate::harness::churn::{Churn, Counts};
-use crate::harness::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
+use stator_harness::churn::{Churn, Counts};
+use stator_harness::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
 
 /// More seeds follow until each of [`EVENTS`] has happened, because few histories have a rollback.
 const SEEDS: u64 = 7;

@@ -20,7 +20,7 @@ use stator_table::keys::{item_key, partition_key_prefix, query_range};
 use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use tokio::time::Instant;
 
-use crate::harness::TestNodes;
+use stator_harness::TestNodes;
 
 pub(super) const NAME: &str = "lists";
 const APPEND: &str = "SET l = list_append(if_not_exists(l, :none), :l), g = :g, x = :x";

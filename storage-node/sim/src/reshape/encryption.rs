@@ -16,7 +16,7 @@ use stator_table::ItemHeader;
 use tokio::time::sleep;
 
 use super::clients::{NAME, append, create, primary, scan, soon, source};
-use crate::harness::{TestNodes, simulate};
+use stator_harness::{TestNodes, simulate};
 
 /// All under one partition key.
 const ITEMS: u64 = 90;

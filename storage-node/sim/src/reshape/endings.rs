@@ -25,7 +25,7 @@ use stator_transactions::{TransactAction, TransactWrite, TransactionToken};
 use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, create, scan, soon, source};
-use crate::harness::{TestNodes, ask_for_group, simulate};
+use stator_harness::{TestNodes, ask_for_group, simulate};
 
 /// One more than three nodes should have.
 const SURPLUS: GroupId = GroupId(7);

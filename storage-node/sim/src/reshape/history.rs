@@ -35,8 +35,8 @@ use tokio::time::{Instant, sleep};
 use super::clients::{
     Key, NAME, append, create, delete, list_of, primary, query, scan, soon, source,
 };
-use crate::harness::churn::Counts;
-use crate::harness::{TestNodes, assert_repeats, simulate};
+use stator_harness::churn::Counts;
+use stator_harness::{TestNodes, assert_repeats, simulate};
 
 const SEEDS: u64 = 8;
 /// About one history in eight shows a hand-over with locks.

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use super::clients::{NAME, append, create, delete, primary, scan, soon, source};
 use crate::backups::moments::switch_recovery_on;
 use crate::backups::restored_as_of::{as_of, read, versions_of};
-use crate::harness::{TestNodes, simulate, write};
+use stator_harness::{TestNodes, simulate, write};
 
 fn away(table: &Table, at: usize) -> Shape {
     Shape::Move(GroupId(table.row.partitions[at].group_id.0 % 3 + 1))

@@ -22,7 +22,7 @@ use stator_transactions::{TransactAction, TransactWrite, TransactionToken};
 use tokio::time::{Instant, sleep};
 
 use super::clients::{NAME, append, control, create, primary, scan, soon, source};
-use crate::harness::{GROUPS, TestNodes, simulate};
+use stator_harness::{GROUPS, TestNodes, simulate};
 
 /// A table with so many items under the partition key 0, and the place of their partition.
 async fn filled(items: u64, has_stream: bool, upkeep: Upkeep) -> (TestNodes, Arc<Table>, usize) {

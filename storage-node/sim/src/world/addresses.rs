@@ -5,7 +5,7 @@ use stator_group::faults::{self, Fault};
 use tokio::time::sleep;
 
 use super::{NAMES, Outcome, SECOND, World};
-use crate::harness::{Deployment, simulate};
+use stator_harness::{Deployment, simulate};
 
 impl World {
     /// Makes `name` start at a new address, which `--address` names.

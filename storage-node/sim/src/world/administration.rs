@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::clocks::{MINUTE_MILLIS, YEAR_MILLIS};
 use super::{NAMES, Outcome, SECOND, World, seeds};
 use crate::backups::moments::switch_recovery_on;
-use crate::harness::{EmptyProcess, Line, simulate};
+use stator_harness::{EmptyProcess, Line, simulate};
 
 /// The administrator needs this long to react, and as long again after each step.
 const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ use super::{NAMES, Outcome, SECOND, World};
 use crate::backups::moments::switch_recovery_on;
 use crate::backups::restored_as_of::read;
 use crate::backups::store_faults::back_up;
-use crate::harness::{simulate, write};
+use stator_harness::{simulate, write};
 
 pub(super) const MINUTE_MILLIS: i64 = 60_000;
 pub(super) const YEAR_MILLIS: i64 = 365 * 24 * 60 * MINUTE_MILLIS;

@@ -12,7 +12,7 @@ use stator_reshape::plan::Shape;
 use tokio::time::sleep;
 
 use super::{NAMES, Outcome, SECOND, World, seeds};
-use crate::harness::{Line, assert_repeats, simulate};
+use stator_harness::{Line, assert_repeats, simulate};
 
 /// After the last change of the world, requests succeed again within this time (docs/explanation/guarantees.md).
 pub(super) const SERVES_AFTER: Duration = Duration::from_secs(30);

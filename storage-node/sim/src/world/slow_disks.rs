@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::liveness::SERVES_AFTER;
 use super::{NAMES, Outcome, SECOND, World, seeds};
-use crate::harness::{GROUPS, simulate};
+use stator_harness::{GROUPS, simulate};
 
 const SYNC_MILLIS: u64 = 1_000;
 

@@ -19,6 +19,7 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_STRICT_SEEDS", "1"),
     ("STATOR_ENGINE_SEEDS", "30"),
     ("STATOR_SIM_SEEDS", "40"),
+    ("STATOR_APPLICATION_SEEDS", "12"),
     ("STATOR_CHURN_SEEDS", "24"),
     ("STATOR_RESHAPE_SEEDS", "32"),
     ("STATOR_RESTORE_SEEDS", "24"),
@@ -33,7 +34,8 @@ const SEEDS: &[(&str, &str)] = &[
 ];
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
-    | test(regions_converge_and) | test(in_any_order) | test(in_every_world) | test(stays_bounded_through)";
+    | test(regions_converge_and) | test(in_any_order) | test(in_every_world) | test(stays_bounded_through) \
+    | test(applications_get_correct_answers)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),

@@ -14,7 +14,7 @@ use stator_table::WriteAction;
 
 use super::{TABLE, World, holds_soon};
 use crate::backups::versions::{back_up, restore};
-use crate::harness::write;
+use stator_harness::write;
 
 impl World {
     /// Creates the table, also in a Region whose first processes have ended.

@@ -12,7 +12,7 @@ use stator_formats::FormatLevel;
 use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Surroundings, TestNodes, simulate, write};
+use stator_harness::{Surroundings, TestNodes, simulate, write};
 
 /// The racks then differ in size.
 const NODES: usize = 7;

@@ -23,13 +23,13 @@ use super::{Line, TestNodes};
 
 /// The address of a machine, and the flags of its process.
 #[derive(Clone, Debug)]
-pub(crate) struct Deployment {
+pub struct Deployment {
     /// Names the machine's line and clock.
-    pub(crate) machine: String,
-    pub(crate) address: String,
+    pub machine: String,
+    pub address: String,
     /// Whether `--address` names the address.
-    pub(crate) is_advertised: bool,
-    pub(crate) peers: BTreeMap<String, String>,
+    pub is_advertised: bool,
+    pub peers: BTreeMap<String, String>,
 }
 
 impl Deployment {
@@ -55,7 +55,7 @@ impl Deployment {
 }
 
 /// A process with an empty volume.
-pub(crate) struct EmptyProcess {
+pub struct EmptyProcess {
     bootstrap: Arc<Bootstrap>,
     directory: TempDir,
     tasks: TaskOwner,
@@ -63,55 +63,51 @@ pub(crate) struct EmptyProcess {
 }
 
 impl EmptyProcess {
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         self.bootstrap.name()
     }
 }
 
 impl TestNodes {
     /// Returns where the node `name` runs, or starts next.
-    pub(crate) fn place_of(&self, name: &str) -> Deployment {
+    pub fn place_of(&self, name: &str) -> Deployment {
         self.site.places.lock().get(name).cloned().unwrap_or_else(|| Deployment::of_founder(name))
     }
 
     /// Makes the node `name` start there from now on.
-    pub(crate) fn set_place(&self, name: &str, place: Deployment) {
+    pub fn set_place(&self, name: &str, place: Deployment) {
         self.site.places.lock().insert(name.to_owned(), place);
     }
 
-    pub(crate) fn set_line(&self, machine: &str, line: Line) {
+    pub fn set_line(&self, machine: &str, line: Line) {
         self.wires.lines.set(machine, line);
     }
 
     /// Sets the clock of a machine so far ahead of the real time.
-    pub(crate) fn set_clock(&self, machine: &str, ahead_millis: i64) {
+    pub fn set_clock(&self, machine: &str, ahead_millis: i64) {
         self.site.clock_error(machine).store(ahead_millis, Ordering::Relaxed);
     }
 
     /// The running process of the member `name`.
-    pub(crate) fn named(&self, name: &str) -> Option<Arc<Database>> {
+    pub fn named(&self, name: &str) -> Option<Arc<Database>> {
         self.running().into_iter().find(|node| node.cluster.identity.name == name)
     }
 
     /// The id on the volume that the member `name` has.
-    pub(crate) fn volume_of(&self, name: &str) -> Option<NodeId> {
+    pub fn volume_of(&self, name: &str) -> Option<NodeId> {
         let machines = self.site.machines.lock();
         machines.iter().find(|(_, machine)| machine.identity.name == name).map(|(id, _)| *id)
     }
 
     /// Stops the node `name`, and destroys its volume.
-    pub(crate) async fn destroy(&self, name: &str) {
+    pub async fn destroy(&self, name: &str) {
         let Some(node) = self.volume_of(name) else { return };
         self.crash(&[node]).await;
         self.site.machines.lock().remove(&node);
     }
 
     /// Boots a snapshot on a machine of its own. It calls the members, and is not among [`Self::running`].
-    pub(crate) async fn boot_elsewhere(
-        &self,
-        snapshot: Snapshot,
-        place: Deployment,
-    ) -> Arc<Database> {
+    pub async fn boot_elsewhere(&self, snapshot: Snapshot, place: Deployment) -> Arc<Database> {
         let Snapshot(mut machine) = snapshot;
         machine.directory = Arc::new(tempfile::tempdir().unwrap());
         let guard = self.guard_of(&mut machine);
@@ -120,14 +116,14 @@ impl TestNodes {
         process
     }
 
-    pub(crate) async fn stop_stray(&self, process: Arc<Database>) {
+    pub async fn stop_stray(&self, process: Arc<Database>) {
         self.wires.unlisten(&process);
         process.cluster.tasks.token().cancel();
         end(process).await;
     }
 
     /// Starts a process with an empty volume at the place of `name`.
-    pub(crate) fn start_empty(&self, name: &str) -> EmptyProcess {
+    pub fn start_empty(&self, name: &str) -> EmptyProcess {
         let (place, tasks) = (self.place_of(name), TaskOwner::new("empty"));
         let (directory, addresses) = (tempfile::tempdir().unwrap(), place.addresses(name));
         let bootstrap = self.bootstrap(name, &directory, &place, &addresses);
@@ -147,7 +143,7 @@ impl TestNodes {
     }
 
     /// Lets the process go on as a member if it has got an identity. Otherwise returns it.
-    pub(crate) async fn promote(&self, process: EmptyProcess) -> Option<EmptyProcess> {
+    pub async fn promote(&self, process: EmptyProcess) -> Option<EmptyProcess> {
         let outcome = process.bootstrap.outcome().borrow().clone();
         let Outcome::Member(VolumeIdentity { name, node_id, incarnation, .. }) = outcome else {
             return Some(process);

@@ -10,7 +10,7 @@ use super::{GROUPS, TestNodes};
 
 impl TestNodes {
     /// Snapshots of all volumes at this instant. No node runs on them until [`Self::start_clone`].
-    pub(crate) fn copy(&self) -> Self {
+    pub fn copy(&self) -> Self {
         let written = Arc::new(Mutex::new(self.written.lock().clone()));
         Self {
             nodes: Vec::new(),
@@ -23,7 +23,7 @@ impl TestNodes {
         }
     }
 
-    pub(crate) async fn start_clone(mut self) -> Self {
+    pub async fn start_clone(mut self) -> Self {
         for node in self.site.node_ids() {
             let process = self.restart(node).await;
             self.nodes.push(process);

@@ -190,17 +190,17 @@ impl Site {
 
 impl TestNodes {
     /// It outlives the node's processes. A process manages keys only if it starts with a master key.
-    pub(crate) fn key_source(&self, node: NodeId) -> Arc<KeySource> {
+    pub fn key_source(&self, node: NodeId) -> Arc<KeySource> {
         Arc::clone(self.site.keys.lock().entry(node).or_default())
     }
 
     /// The processes that run now, by the ids of their nodes.
-    pub(crate) fn running(&self) -> Vec<Arc<Database>> {
+    pub fn running(&self) -> Vec<Arc<Database>> {
         self.wires.serving.lock().values().cloned().collect()
     }
 
     /// A process that runs and has a catalog.
-    pub(crate) async fn any_node(&self) -> Arc<Database> {
+    pub async fn any_node(&self) -> Arc<Database> {
         loop {
             let mut all = self.running();
             all.retain(|node| node.cluster.catalog.current().cluster.is_some());
@@ -212,12 +212,12 @@ impl TestNodes {
         }
     }
 
-    pub(crate) fn reads_by_lease(&self) -> u64 {
+    pub fn reads_by_lease(&self) -> u64 {
         self.site.metrics.lock().iter().map(ReplicationMetrics::reads_by_lease).sum()
     }
 
     /// Cuts the power of a node: its disk keeps what was synced, and a random part of the engine's other writes.
-    pub(crate) async fn crash(&self, nodes: &[NodeId]) {
+    pub async fn crash(&self, nodes: &[NodeId]) {
         let mut dead = Vec::new();
         for node in nodes {
             let Some(process) = self.wires.serving.lock().remove(node) else { continue };
@@ -236,19 +236,19 @@ impl TestNodes {
     }
 
     /// From now on the node cannot read items by their keys.
-    pub(crate) fn damage(&self, node: NodeId) {
+    pub fn damage(&self, node: NodeId) {
         let engine = &self.site.machines.lock()[&node].engine;
         engine.is_damaged.store(true, std::sync::atomic::Ordering::Relaxed);
     }
 
-    pub(crate) async fn restart(&self, node: NodeId) -> Arc<Database> {
+    pub async fn restart(&self, node: NodeId) -> Arc<Database> {
         let process = self.open(node).await;
         process.start();
         process
     }
 
     /// Lets a new node join, and starts it. It has no catalog yet.
-    pub(crate) async fn join(&self, name: &str, rack: &str) -> Arc<Database> {
+    pub async fn join(&self, name: &str, rack: &str) -> Arc<Database> {
         let applicant = Applicant {
             name: name.to_owned(),
             rack: rack.to_owned(),
@@ -272,7 +272,7 @@ impl TestNodes {
     }
 
     /// Takes the volume of a node away, has the node replaced, and starts its successor.
-    pub(crate) async fn lose_volume(&self, node: NodeId) -> Arc<Database> {
+    pub async fn lose_volume(&self, node: NodeId) -> Arc<Database> {
         self.crash(&[node]).await;
         let Machine { identity, rack, .. } = self.site.machines.lock().remove(&node).unwrap();
         let order = ReplaceOrder { name: identity.name, token: self.random.next_u128() };

@@ -4,11 +4,19 @@
 //! reach it, so it may believe for a while that it leads. The clocks of the nodes are a little apart.
 //! [`machines`] lets nodes crash, join and lose their volumes, [`rollbacks`] gives them old ones, and [`churn`] does all that at random.
 
-pub(crate) mod churn;
+#![expect(
+    missing_docs,
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "test equipment: a test ends at the first unexpected result"
+)]
+
+pub mod churn;
 mod clones;
 mod lines;
 mod machines;
 mod places;
+mod reshapes;
 mod rollbacks;
 mod simulation;
 mod wires;
@@ -35,36 +43,36 @@ use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use stator_volume::identity::volume::{Founding, FoundingNode};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::lines::Line;
+pub use self::lines::Line;
 use self::machines::Site;
-pub(crate) use self::places::{Deployment, EmptyProcess};
-pub(crate) use self::rollbacks::Guarding;
-pub(crate) use self::simulation::{assert_repeats, simulate};
+pub use self::places::{Deployment, EmptyProcess};
+pub use self::rollbacks::Guarding;
+pub use self::simulation::{assert_repeats, simulate};
 use self::wires::Wires;
 
 /// The groups with data. Each node is preferred as the leader of one.
-pub(crate) const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
+pub const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 const SOON: Duration = Duration::from_secs(60);
 
 /// What is between the nodes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Surroundings {
+pub struct Surroundings {
     /// The fastest way of a message. The slowest takes nine times as long.
-    pub(crate) travel: Duration,
+    pub travel: Duration,
     /// Pause between two heartbeats. An election takes at least four times as long. Heartbeats are most of what idle nodes do.
-    pub(crate) heartbeat: Duration,
+    pub heartbeat: Duration,
     /// Whether the clocks differ by up to two seconds. Then each transaction pushes the clocks that are behind.
-    pub(crate) clocks_differ: bool,
+    pub clocks_differ: bool,
     /// Whether there is a fourth node, which has no vote and follows the catalog.
-    pub(crate) has_spare: bool,
+    pub has_spare: bool,
     /// Whether heartbeats and elections take as long as in production, whatever `heartbeat` says.
-    pub(crate) has_real_timing: bool,
+    pub has_real_timing: bool,
     /// Whether nodes call addresses, as real ones do. Otherwise a call goes straight to the node with its id.
-    pub(crate) has_addresses: bool,
-    pub(crate) guarding: Guarding,
-    pub(crate) region: &'static str,
+    pub has_addresses: bool,
+    pub guarding: Guarding,
+    pub region: &'static str,
     /// Of all clocks of the cluster.
-    pub(crate) clock_ahead: Duration,
+    pub clock_ahead: Duration,
 }
 
 impl Default for Surroundings {
@@ -85,15 +93,15 @@ impl Default for Surroundings {
 }
 
 /// Nodes that share a process. They stop when this is dropped.
-pub(crate) struct TestNodes {
+pub struct TestNodes {
     /// The first processes. After nodes have come or gone, see [`TestNodes::running`].
-    pub(crate) nodes: Vec<Arc<Database>>,
-    pub(crate) store: BackupStore,
+    pub nodes: Vec<Arc<Database>>,
+    pub store: BackupStore,
     /// Backups are copied there.
-    pub(crate) second_store: BackupStore,
-    pub(crate) random: Arc<SeededRandom>,
+    pub second_store: BackupStore,
+    pub random: Arc<SeededRandom>,
     /// All items and changes that any node has ever had.
-    pub(crate) written: Written,
+    pub written: Written,
     wires: Arc<Wires>,
     site: Site,
 }
@@ -118,16 +126,16 @@ fn founding(count: u64, region: &str) -> Founding {
 impl TestNodes {
     /// Starts the nodes and waits until each group has a leader. Their formats are those of the first level, so nothing is backed up
     /// but what a test asks for.
-    pub(crate) async fn start(seed: u64, upkeep: Upkeep) -> Self {
+    pub async fn start(seed: u64, upkeep: Upkeep) -> Self {
         Self::start_at(FormatLevel::FIRST, seed, upkeep).await
     }
 
     /// Starts the nodes with formats of `level`, and waits until each group has a leader.
-    pub(crate) async fn start_at(level: FormatLevel, seed: u64, upkeep: Upkeep) -> Self {
+    pub async fn start_at(level: FormatLevel, seed: u64, upkeep: Upkeep) -> Self {
         Self::start_in(Surroundings::default(), level, seed, upkeep).await
     }
 
-    pub(crate) async fn start_in(
+    pub async fn start_in(
         surroundings: Surroundings,
         level: FormatLevel,
         seed: u64,
@@ -145,7 +153,7 @@ impl TestNodes {
     }
 
     /// Returns before any group has a leader.
-    pub(crate) async fn found_in(
+    pub async fn found_in(
         surroundings: Surroundings,
         level: FormatLevel,
         seed: u64,
@@ -167,7 +175,7 @@ impl TestNodes {
     }
 
     /// Waits until `condition` holds.
-    pub(crate) async fn eventually(&self, what: &str, condition: impl Fn() -> bool) {
+    pub async fn eventually(&self, what: &str, condition: impl Fn() -> bool) {
         let deadline = Instant::now() + SOON;
         while !condition() {
             assert!(Instant::now() < deadline, "not {what} within {SOON:?}");
@@ -176,24 +184,24 @@ impl TestNodes {
     }
 
     /// A node that leads `group` and may evaluate. Right after a cut there may be two.
-    pub(crate) fn leader_of(&self, group: GroupId) -> Option<Arc<Database>> {
+    pub fn leader_of(&self, group: GroupId) -> Option<Arc<Database>> {
         let leads = |node: &Arc<Database>| {
             node.cluster.groups.get(group).is_some_and(|local| local.replica.leads())
         };
         self.running().into_iter().find(leads)
     }
 
-    pub(crate) fn raft_calls(&self) -> u64 {
+    pub fn raft_calls(&self) -> u64 {
         self.wires.raft_calls.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Cuts a node off from the others, or connects it again.
-    pub(crate) fn cut_off(&self, at: usize, is_cut: bool) {
+    pub fn cut_off(&self, at: usize, is_cut: bool) {
         self.wires.cut_off(self.nodes[at].cluster.node_id(), is_cut);
     }
 
     /// Drops the calls of one node to another, or delivers them again. Calls in the other direction go on.
-    pub(crate) fn cut_calls(&self, from: usize, to: usize, is_cut: bool) {
+    pub fn cut_calls(&self, from: usize, to: usize, is_cut: bool) {
         self.wires.cut_calls(
             self.nodes[from].cluster.node_id(),
             self.nodes[to].cluster.node_id(),
@@ -202,14 +210,14 @@ impl TestNodes {
     }
 
     /// Cuts the store off from all nodes, or connects it again.
-    pub(crate) fn cut_store_off(&self, is_cut: bool) {
+    pub fn cut_store_off(&self, is_cut: bool) {
         for node in self.running() {
             node.archive.is_cut_off.store(is_cut, std::sync::atomic::Ordering::Relaxed);
         }
     }
 
     /// Cuts nodes and the store off for a while, one after another, until the time is over.
-    pub(crate) async fn disturb(&self, until: Instant) {
+    pub async fn disturb(&self, until: Instant) {
         let millis = |min: u64, span: u64| Duration::from_millis(min + self.random.below(span));
         while Instant::now() < until {
             sleep(millis(300, 700)).await;
@@ -226,7 +234,7 @@ impl TestNodes {
     }
 
     /// Drops the calls of one node to one other for a while, again and again. So answers get lost, and mostly the leaders stay.
-    pub(crate) async fn disturb_calls(&self, until: Instant) {
+    pub async fn disturb_calls(&self, until: Instant) {
         let node = || usize::try_from(self.random.below(3)).unwrap();
         while Instant::now() < until {
             let (from, to) = (node(), node());
@@ -238,7 +246,7 @@ impl TestNodes {
     }
 
     /// Gives a group other voters, by the catalog.
-    pub(crate) async fn assign(&self, group: GroupId, voters: &[NodeId]) {
+    pub async fn assign(&self, group: GroupId, voters: &[NodeId]) {
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
         let row = GroupRow { group_id: group, voters: voters.to_vec() };
@@ -251,7 +259,7 @@ impl TestNodes {
     }
 
     /// Makes a table with the partition key `pk`, a string.
-    pub(crate) async fn create_table(&self, name: &str) -> Arc<Table> {
+    pub async fn create_table(&self, name: &str) -> Arc<Table> {
         let body = json!({
             "TableName": name,
             "KeySchema": [{"AttributeName": "pk", "KeyType": "HASH"}],
@@ -265,7 +273,7 @@ impl TestNodes {
     }
 
     /// A table, once all nodes have its newest row.
-    pub(crate) async fn table(&self, name: &str) -> Arc<Table> {
+    pub async fn table(&self, name: &str) -> Arc<Table> {
         for node in &self.nodes {
             node.cluster.barrier(Instant::now() + SOON).await.unwrap();
         }
@@ -273,7 +281,7 @@ impl TestNodes {
     }
 
     /// Begins a span of a table's archive, or ends the archive, and waits until the partitions know.
-    pub(crate) async fn archive(&self, name: &str, span_millis: Option<u64>) -> Arc<Table> {
+    pub async fn archive(&self, name: &str, span_millis: Option<u64>) -> Arc<Table> {
         let archive = span_millis.map(|span_millis| ArchiveReaderRow { span_millis });
         self.eventually("led", || self.leader_of(GroupId::META).is_some()).await;
         let meta = self.leader_of(GroupId::META).unwrap();
@@ -294,7 +302,7 @@ impl TestNodes {
         self.table(name).await
     }
 
-    pub(crate) async fn restart_with_keys(&mut self, at: usize, master_keys: &[[u8; 32]]) {
+    pub async fn restart_with_keys(&mut self, at: usize, master_keys: &[[u8; 32]]) {
         let node = self.nodes[at].cluster.node_id();
         self.crash(&[node]).await;
         self.key_source(node).set_master_keys(master_keys);
@@ -303,13 +311,13 @@ impl TestNodes {
     }
 
     /// Stops all nodes at once.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         futures::future::join_all(self.wires.take_all().into_iter().map(machines::end)).await;
     }
 }
 
 /// Puts an item with some texts, or deletes it.
-pub(crate) fn write(table: &Arc<Table>, pk: &str, texts: Option<&[(&str, &str)]>) -> ItemWrite {
+pub fn write(table: &Arc<Table>, pk: &str, texts: Option<&[(&str, &str)]>) -> ItemWrite {
     let text = |name: &str, value: &str| (name.to_owned(), AttributeValue::S(value.to_owned()));
     let mut item: Item = [text("pk", pk)].into();
     let key = table.key_schema.key_of_item(&item).unwrap();
@@ -330,7 +338,7 @@ pub(crate) fn write(table: &Arc<Table>, pk: &str, texts: Option<&[(&str, &str)]>
 }
 
 /// Has the leader of the meta group add a group as if all were busy. Nothing happens if it refuses.
-pub(crate) async fn ask_for_group(meta: &Database, state: &CatalogState) {
+pub async fn ask_for_group(meta: &Database, state: &CatalogState) {
     *meta.reshape.wants_group_beside.lock() = Some(state.groups.len());
     let _added = meta.membership.add_group_if_wanted(state).await;
 }

@@ -12,22 +12,22 @@ const PIECE_BYTES: usize = 16 << 10;
 
 /// The line of one machine. Between two machines, the slower line counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Line {
-    pub(crate) round_trip: Duration,
+pub struct Line {
+    pub round_trip: Duration,
     /// In each direction. `None` for no limit.
-    pub(crate) megabits: Option<u32>,
-    pub(crate) drops_incoming_calls: bool,
-    pub(crate) drops_outgoing_calls: bool,
+    pub megabits: Option<u32>,
+    pub drops_incoming_calls: bool,
+    pub drops_outgoing_calls: bool,
     /// Calls arrive and take effect, but their answers are lost.
-    pub(crate) drops_incoming_answers: bool,
+    pub drops_incoming_answers: bool,
 }
 
 impl Line {
-    pub(crate) fn new(round_trip_millis: u64, megabits: Option<u32>) -> Self {
+    pub fn new(round_trip_millis: u64, megabits: Option<u32>) -> Self {
         Self { round_trip: Duration::from_millis(round_trip_millis), megabits, ..Self::default() }
     }
 
-    pub(crate) fn is_connected(self) -> bool {
+    pub fn is_connected(self) -> bool {
         !(self.drops_incoming_calls || self.drops_outgoing_calls || self.drops_incoming_answers)
     }
 }

@@ -13,11 +13,11 @@ use stator_reshape::plan::{Shape, Wish, may_merge};
 use stator_table::keys::{StorageId, borrowed, position_of_key};
 use tokio::time::{sleep, timeout};
 
-use crate::harness::TestNodes;
+use super::TestNodes;
 
 impl TestNodes {
     /// Begins a split, move or merge in the table or one of its global indexes, unless one is under way or nobody leads.
-    pub(crate) async fn reshape_at_random(&self, name: &str) {
+    pub async fn reshape_at_random(&self, name: &str) {
         let Some(meta) = self.leader_of(GroupId::META) else { return };
         let table = meta.cluster.catalog.table(name).unwrap();
         let groups: Vec<GroupId> = meta.cluster.catalog.current().receiving_groups().collect();
@@ -42,12 +42,12 @@ impl TestNodes {
     }
 
     /// Reshapes the partition of the table itself at the place `at`, and waits until all nodes know the successors.
-    pub(crate) async fn reshape(&self, name: &str, at: usize, shape: Shape) {
+    pub async fn reshape(&self, name: &str, at: usize, shape: Shape) {
         self.begin_reshape(name, at, shape).await;
         self.eventually("reshaped", || self.rests(name)).await;
     }
 
-    pub(crate) async fn begin_reshape(&self, name: &str, at: usize, shape: Shape) {
+    pub async fn begin_reshape(&self, name: &str, at: usize, shape: Shape) {
         let table = self.table(name).await;
         let (storage_id, partition_id) =
             (table.row.storage_id, table.row.partitions[at].partition_id);
@@ -62,12 +62,12 @@ impl TestNodes {
     }
 
     /// Whether no node knows of a reshape in the table.
-    pub(crate) fn rests(&self, name: &str) -> bool {
+    pub fn rests(&self, name: &str) -> bool {
         let mut tables = self.nodes.iter().map(|node| node.cluster.catalog.table(name).unwrap());
         tables.all(|table| table.row.extras.layout.reshapes.is_empty())
     }
 
-    pub(crate) fn has_split_and_moved(&self, name: &str) -> bool {
+    pub fn has_split_and_moved(&self, name: &str) -> bool {
         let row = &self.nodes[0].cluster.catalog.table(name).unwrap().row;
         row.extras.layout.split_millis > 0 && row.partitions.iter().any(|row| row.epoch > Epoch(1))
     }

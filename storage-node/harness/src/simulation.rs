@@ -34,7 +34,7 @@ struct Message {
 }
 
 /// Runs one history on a new runtime, so that it takes the same course alone as after others.
-pub(crate) fn simulate<T>(history: impl Future<Output = T>) -> T {
+pub fn simulate<T>(history: impl Future<Output = T>) -> T {
     blocking::run_in_lockstep_on_this_thread();
     let mut builder = Builder::new_current_thread();
     // It decides which branch of a `select!` is polled first, and which of the tasks that watch one value wakes first.
@@ -61,7 +61,7 @@ fn log_if_asked() -> Option<DefaultGuard> {
 }
 
 /// Runs a history twice. Both runs must give the same result, and their nodes must send the same bytes at the same times.
-pub(crate) fn assert_repeats<T: Debug + PartialEq>(history: impl Fn() -> T) {
+pub fn assert_repeats<T: Debug + PartialEq>(history: impl Fn() -> T) {
     let [(first, first_trace), (second, second_trace)] = [(); 2].map(|()| {
         TRACE.set(Some(Vec::new()));
         (history(), TRACE.take().unwrap())

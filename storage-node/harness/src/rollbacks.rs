@@ -20,7 +20,7 @@ use super::{SOON, TestNodes};
 
 /// Whether the nodes guard against rollbacks. Those that do also scrub, because a refill needs that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Guarding {
+pub enum Guarding {
     Off,
     On,
     /// A planted bug: a node that restarts has forgotten the versions of its peers' volumes.
@@ -54,17 +54,17 @@ impl RecordStore for StoredRecord {
     }
 }
 
-pub(crate) struct Snapshot(pub(super) Machine);
+pub struct Snapshot(pub(super) Machine);
 
 impl TestNodes {
     /// What a power cut at this moment would leave of a volume. Its node may be running.
-    pub(crate) fn snapshot(&self, node: NodeId) -> Snapshot {
+    pub fn snapshot(&self, node: NodeId) -> Snapshot {
         let machine = self.site.machines.lock()[&node].clone();
         Snapshot(machine.after_crash(&self.random))
     }
 
     /// Whether the volume of `witness` has a later version of the snapshot's volume than the snapshot itself.
-    pub(crate) fn has_seen_past(&self, witness: NodeId, snapshot: &Snapshot) -> bool {
+    pub fn has_seen_past(&self, witness: NodeId, snapshot: &Snapshot) -> bool {
         let knowledge =
             |machine: &Machine| machine.record.0.lock().clone().unwrap_or_default().knowledge;
         let theirs = knowledge(&self.site.machines.lock()[&witness]);
@@ -72,14 +72,14 @@ impl TestNodes {
     }
 
     /// Stops the node, and puts the snapshot in the place of its volume.
-    pub(crate) async fn roll_back(&self, snapshot: Snapshot) {
+    pub async fn roll_back(&self, snapshot: Snapshot) {
         let node = snapshot.0.identity.node_id;
         self.crash(&[node]).await;
         self.site.machines.lock().insert(node, snapshot.0);
     }
 
     /// Restarts a node that asks for it, as a real process restarts itself. Returns the new process, which has a new id after a refill.
-    pub(crate) async fn restart_if_asked(&self, process: &Database) -> Option<Arc<Database>> {
+    pub async fn restart_if_asked(&self, process: &Database) -> Option<Arc<Database>> {
         if !process.rollbacks.guard.get()?.restart.is_cancelled() {
             return None;
         }

@@ -27,9 +27,9 @@ const ORDER_WITHIN: Duration = Duration::from_secs(1);
 const RECOVER_WITHIN: Duration = Duration::from_secs(240);
 
 /// How often each thing has happened.
-pub(crate) type Counts = BTreeMap<&'static str, u64>;
+pub type Counts = BTreeMap<&'static str, u64>;
 
-pub(crate) struct Churn<'a> {
+pub struct Churn<'a> {
     nodes: &'a TestNodes,
     seen: Mutex<Seen>,
 }
@@ -53,12 +53,12 @@ struct Seen {
 }
 
 impl<'a> Churn<'a> {
-    pub(crate) fn new(nodes: &'a TestNodes) -> Self {
+    pub fn new(nodes: &'a TestNodes) -> Self {
         Self { nodes, seen: Mutex::default() }
     }
 
     /// Causes faults until the time is over, and waits until all that they have begun is done.
-    pub(crate) async fn run(self, until: Instant) -> (Counts, BTreeSet<String>) {
+    pub async fn run(self, until: Instant) -> (Counts, BTreeSet<String>) {
         let faults = async {
             while Instant::now() < until {
                 sleep(self.millis(100, 900)).await;
