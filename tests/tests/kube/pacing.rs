@@ -128,7 +128,15 @@ fn a_thousand_tables_at_rest_cause_less_than_one_call_a_second() {
         table["metadata"]["annotations"] = json!({"services.k8s.aws/deletion-policy": "delete"});
     }
     let _delete = Undo::new(|| {
-        run(&mut kubectl(&["delete", "tables", "--selector=many", "--timeout=600s"]));
+        // `kubectl delete` would make three calls for each Table, at five a second.
+        let many =
+            format!("/apis/stator.dev/v1alpha1/namespaces/{NAMESPACE}/tables?labelSelector=many");
+        run(Command::new("kubectl").args(["delete", "--raw", &many]));
+        wait_for("the Tables to be gone", LIMIT * 5, || {
+            std::thread::sleep(Duration::from_secs(5));
+            let left = run(&mut kubectl(&["get", "tables", "--selector=many", "--output=name"]));
+            left.trim().is_empty().then_some(())
+        });
     });
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), list.to_string()).unwrap();
