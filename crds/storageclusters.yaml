@@ -1429,6 +1429,9 @@ spec:
                     required:
                     - location
                     type: object
+                  store:
+                    description: The backup store that this status is about. The operator searches again when the nodes get another one.
+                    type: string
                   unrelated:
                     description: The folders that named no owner when this cluster began. They do not hold up its successors.
                     items:

@@ -6,6 +6,7 @@ use kube::Api;
 
 use super::{Context, ReconcileError, placement};
 use crate::{
+    apply::GetNamed as _,
     crd::{
         StorageCluster,
         backup_store::{BackupStore, CertificateAuthority},
@@ -65,12 +66,12 @@ async fn trouble_of(
     }
     let kubernetes = &context.kubernetes;
     if let Some(name) = &store.secret_name
-        && kubernetes.namespaced::<Secret>(namespace).get_opt(name).await?.is_none()
+        && kubernetes.namespaced::<Secret>(namespace).get_named(name).await?.is_none()
     {
         return Ok(Some(format!("{field}.secretName: there is no Secret {name}")));
     }
     if let Some(name) = &store.service_account_name
-        && kubernetes.namespaced::<ServiceAccount>(namespace).get_opt(name).await?.is_none()
+        && kubernetes.namespaced::<ServiceAccount>(namespace).get_named(name).await?.is_none()
     {
         let message = format!("{field}.serviceAccountName: there is no ServiceAccount {name}");
         return Ok(Some(message));
@@ -88,7 +89,7 @@ async fn trouble_of(
         return Ok(None);
     };
     let claims: Api<PersistentVolumeClaim> = kubernetes.namespaced(namespace);
-    let claim = claims.get_opt(name).await?;
+    let claim = claims.get_named(name).await?;
     let modes =
         claim.map(|claim| claim.spec.and_then(|spec| spec.access_modes).unwrap_or_default());
     Ok(shared_claim_trouble(field, name, modes.as_deref(), writers))
@@ -101,12 +102,12 @@ pub(super) async fn has_authority(
 ) -> Result<bool, ReconcileError> {
     let kubernetes = &context.kubernetes;
     if let Some(name) = &authority.config_map_name {
-        let map = kubernetes.namespaced::<ConfigMap>(namespace).get_opt(name).await?;
+        let map = kubernetes.namespaced::<ConfigMap>(namespace).get_named(name).await?;
         let data = map.and_then(|map| map.data);
         return Ok(data.is_some_and(|data| data.contains_key(&authority.key)));
     }
     let name = authority.secret_name.as_deref().unwrap_or_default();
-    let secret = kubernetes.namespaced::<Secret>(namespace).get_opt(name).await?;
+    let secret = kubernetes.namespaced::<Secret>(namespace).get_named(name).await?;
     let data = secret.and_then(|secret| secret.data);
     Ok(data.is_some_and(|data| data.contains_key(&authority.key)))
 }

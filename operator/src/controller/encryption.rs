@@ -5,6 +5,7 @@ use kube::ResourceExt as _;
 
 use super::{Context, ReconcileError, absence, backup_store::has_authority};
 use crate::{
+    apply::GetNamed as _,
     children::secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY, member},
     crd::{
         StorageCluster,
@@ -68,7 +69,7 @@ pub(super) async fn trouble(
         (kms, SECRET_ACCESS_KEY),
     ] {
         let Some(name) = name else { continue };
-        let secret = kubernetes.namespaced::<Secret>(&names.namespace).get_opt(name).await?;
+        let secret = kubernetes.namespaced::<Secret>(&names.namespace).get_named(name).await?;
         if secret.and_then(|secret| member(&secret, key)).is_none_or(|text| text.trim().is_empty())
         {
             return Ok(Some(format!(
@@ -77,7 +78,11 @@ pub(super) async fn trouble(
         }
     }
     if let Some(name) = &encryption.service_account_name
-        && kubernetes.namespaced::<ServiceAccount>(&names.namespace).get_opt(name).await?.is_none()
+        && kubernetes
+            .namespaced::<ServiceAccount>(&names.namespace)
+            .get_named(name)
+            .await?
+            .is_none()
     {
         return Ok(Some(format!(
             "spec.encryption.serviceAccountName: there is no ServiceAccount {name}"

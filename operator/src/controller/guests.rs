@@ -4,6 +4,7 @@ use kube::ResourceExt as _;
 
 use super::{Context, ReconcileError, database::Database, placement::unless_forbidden};
 use crate::{
+    apply::GetNamed as _,
     crd::{Reason, StorageCluster, TableSpec, guest::Guest},
     names::StorageNames,
     plan::{
@@ -31,7 +32,7 @@ pub(super) async fn cluster(
     let found = context
         .kubernetes
         .namespaced::<StorageCluster>(&names.namespace)
-        .get_opt(&names.cluster)
+        .get_named(&names.cluster)
         .await;
     if StorageNames::of_host(reference).is_none() {
         return found;

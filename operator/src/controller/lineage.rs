@@ -33,7 +33,7 @@ const REPEAT_AFTER: SignedDuration = SignedDuration::from_hours(1);
 #[derive(Default)]
 pub(super) struct Records(Mutex<BTreeMap<String, (Record, Timestamp)>>);
 
-/// The location of a folder, and its origin.
+/// The location of a folder as the nodes report it, and its origin. The spec names another store before the nodes have it.
 type Record = (Option<String>, Origin);
 
 impl Records {
@@ -75,6 +75,10 @@ pub(super) async fn follow(
                     return;
                 }
             },
+        };
+        let before = match view.store_location.as_deref().filter(|_| plan.may_restore) {
+            Some(folder) => lineage::in_store(before, folder),
+            None => before,
         };
         let cluster = &lineage::with_status(&observed.object, Some(&before));
         plan.status.lineage = Some(match pass.advance(cluster, before.clone(), plan).await {
@@ -129,7 +133,9 @@ impl Pass<'_> {
             status = self.search(cluster, &status, &*admin).await?;
         }
         if let Some(origin) = lineage::origin(cluster, &status) {
-            self.record((plan.status.backup_location.clone(), origin), &*admin).await?;
+            let view = self.observed.cluster.as_ref().ok();
+            let folder = view.and_then(|view| view.store_location.clone());
+            self.record((folder, origin), &*admin).await?;
         }
         let activity = match step {
             None => None,

@@ -12,6 +12,7 @@ use super::{
     worker::Workers,
 };
 use crate::{
+    apply::GetNamed as _,
     children::{extend, worker::gateway},
     crd::{RestGateway, Table, access::Role, rest_gateway::RestGatewayStatus},
     names::WorkerNames,
@@ -88,7 +89,7 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
     }
     if let Some(role) = &spec.role {
         let roles = workers.context.kubernetes.namespaced::<Role>(&workers.names.namespace);
-        match role_arn(role, roles.get_opt(role).await?.as_ref(), name) {
+        match role_arn(role, roles.get_named(role).await?.as_ref(), name) {
             Ok(arn) => extend(&mut config, json!({"roleArn": arn})),
             Err(health) => return Ok(database.worse(health)),
         }

@@ -66,6 +66,7 @@ async fn converge(schedule: &ScheduledBackup, context: &Context) -> Result<Actio
         object: schedule.clone(),
         tables: kubernetes.list::<Table>(&namespace, None).await?,
         backups: kubernetes.list::<Backup>(&namespace, Some(&selector)).await?,
+        has_cluster: cluster.is_some(),
         hibernation: cluster.as_ref().and_then(hibernation::of_dependent),
         keys_in_doubt_until: keys_in_doubt_until(cluster.as_ref(), context).await?,
         now: context.now(),

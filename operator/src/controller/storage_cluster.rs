@@ -32,7 +32,7 @@ use crate::{
     plan::{
         EventDraft, Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
-        encryption::{has_begun, known},
+        encryption::{has_begun, known, missing_key},
         founding::FoundingView,
         placement::zone_shortage,
         storage_cluster::{
@@ -171,7 +171,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     }
     recall_restore(&mut observed, served.as_ref());
     let mut plan = plan(&observed);
-    match hold {
+    match hold.or_else(|| Some((Reason::MasterKeyNotUsable, missing_key(&observed)?))) {
         Some((reason, message)) => plan.hold(reason, message),
         None => Box::pin(tls::advance(&observed, &mut plan, &keys, context)).await?,
     }

@@ -4,6 +4,7 @@ use kube::Api;
 
 use super::{Context, ReconcileError, database::Database};
 use crate::{
+    apply::GetNamed as _,
     crd::{Backup, StorageCluster, TableSpec},
     plan::{
         guests::{guest, may_restore},
@@ -30,7 +31,7 @@ pub(super) async fn observe(
         let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
         let backups: Api<Backup> = context.kubernetes.namespaced(namespace);
         let backup = match &restore.backup {
-            Some(name) => backups.get_opt(name).await?,
+            Some(name) => backups.get_named(name).await?,
             None => None,
         };
         let status = cluster.status.as_ref();

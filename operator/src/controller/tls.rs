@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     apply::ConvergeError,
+    apply::GetNamed as _,
     children::{
         Child, owner,
         secrets::{Keys, is_ours, member, secret},
@@ -73,7 +74,7 @@ pub(super) async fn converge(
         Ok(name) => name,
         Err(message) => return Ok(Some(message)),
     };
-    let Some(source) = secrets.get_opt(&name).await?.as_ref().and_then(bundle) else {
+    let Some(source) = secrets.get_named(&name).await?.as_ref().and_then(bundle) else {
         return Ok(Some(format!(
             "spec.tls: there is no Secret {name} with ca.crt, tls.crt and tls.key"
         )));
@@ -159,7 +160,7 @@ pub(super) async fn request(
             let Some(holdup) = tls::holdup(&live) else { return Ok(None) };
             // While a renewal fails, the present certificate still serves.
             let secrets = kubernetes.namespaced::<Secret>(&certificate.namespace);
-            let is_missing = secrets.get_opt(&certificate.name).await?.is_none();
+            let is_missing = secrets.get_named(&certificate.name).await?.is_none();
             Ok(is_missing.then(|| {
                 format!(
                     "spec.tls.issuerRef: Certificate {} is not issued: {holdup}",

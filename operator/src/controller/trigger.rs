@@ -10,6 +10,7 @@ use super::{
     worker::{StateAccess, Workers},
 };
 use crate::{
+    apply::GetNamed as _,
     children::worker::trigger::{secrets, workload},
     crd::{StorageCluster, Table, Trigger},
     names::WorkerNames,
@@ -59,7 +60,7 @@ async fn converge(trigger: &Trigger, context: &Context) -> Result<Action, Reconc
     let workers = Workers { object: trigger, names: WorkerNames::of_trigger(trigger), context };
     // A Table that adopts a table has no spec at first.
     let tables = context.kubernetes.namespaced::<DeserializeGuard<Table>>(&workers.names.namespace);
-    let table = tables.get_opt(&trigger.spec.table).await?.and_then(|table| table.0.ok());
+    let table = tables.get_named(&trigger.spec.table).await?.and_then(|table| table.0.ok());
     let known = trigger.status.as_ref().and_then(|status| status.storage_cluster.clone());
     let cluster = table.as_ref().map(|table| table.spec.storage_cluster().to_owned()).or(known);
     let observed = if trigger.metadata.deletion_timestamp.is_some() {

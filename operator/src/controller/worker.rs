@@ -10,6 +10,7 @@ use super::{
     table::cluster_state,
 };
 use crate::{
+    apply::GetNamed as _,
     children::{
         owner,
         worker::{self, SecretUse, Workload},
@@ -56,7 +57,7 @@ impl<K: Reported> Workers<'_, K> {
         let api = self.context.kubernetes.namespaced::<Secret>(&self.names.namespace);
         let mut all = Vec::new();
         for secret in wanted {
-            all.push(admit(secret, api.get_opt(&secret.name).await?));
+            all.push(admit(secret, api.get_named(&secret.name).await?));
         }
         Ok(all.into_iter().collect())
     }
@@ -230,7 +231,7 @@ impl<K: Reported> Workers<'_, K> {
             return Ok(None);
         }
         let api = self.context.kubernetes.namespaced::<StorageCluster>(&self.names.namespace);
-        Ok(api.get_opt(name).await?.filter(|it| it.metadata.deletion_timestamp.is_none()))
+        Ok(api.get_named(name).await?.filter(|it| it.metadata.deletion_timestamp.is_none()))
     }
 
     async fn connect(

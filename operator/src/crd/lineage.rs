@@ -28,6 +28,9 @@ pub struct LineageStatus {
     /// already. `Restoring`: Tables wait for its restore. `Provisional`: it serves, but has not replaced its predecessors.
     /// `Established`: it is the latest of its lineage.
     pub phase: Phase,
+    /// The backup store that this status is about. The operator searches again when the nodes get another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
     /// The restore that the operator has chosen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<ClusterRestore>,

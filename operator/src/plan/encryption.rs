@@ -1,5 +1,6 @@
 //! What a `StorageCluster` reports about encryption at rest.
 
+use kube::ResourceExt as _;
 use serde::Deserialize;
 
 use super::storage_cluster::StorageObservation;
@@ -10,7 +11,7 @@ use crate::crd::{
 
 /// As the storage nodes report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct EncryptionView {
     /// `Off`, `Waiting`, `Encrypting` or `On`.
     pub state: String,
@@ -18,6 +19,8 @@ pub struct EncryptionView {
     pub message: String,
     /// What is wrong at present, if anything.
     pub problem: Option<String>,
+    /// Whether the key file of a running node lacks the master key in use. Its memory may have the last copy.
+    pub lacks_master_key: bool,
 }
 
 /// The last condition stays while no node answers. Older storage nodes report nothing.
@@ -34,6 +37,17 @@ pub fn condition(observed: &StorageObservation) -> Option<Condition> {
         None => view.message.clone(),
     };
     Some(Condition::new(ENCRYPTED, view.state == "On", &view.state, message))
+}
+
+/// Returns why no pod may restart and no table may be restored, if the Secret no longer has the master key in use.
+pub fn missing_key(observed: &StorageObservation) -> Option<String> {
+    let view = observed.cluster.as_ref().ok()?.encryption.as_ref()?;
+    let problem = view.problem.as_ref().filter(|_| view.lacks_master_key)?;
+    Some(format!(
+        "{problem}. Add it to the Secret as a further line, or move the cluster to the Secret's key: kubectl stator -n {} --cluster {} keys adopt",
+        observed.object.namespace().unwrap_or_default(),
+        observed.object.name_any()
+    ))
 }
 
 /// Returns the condition `Encrypted` that the cluster's status already has.

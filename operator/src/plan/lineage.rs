@@ -111,6 +111,21 @@ pub fn with_status(cluster: &StorageCluster, lineage: Option<&LineageStatus>) ->
     cluster
 }
 
+/// Returns the status of a cluster whose nodes all write `folder`.
+///
+/// Another store may have other predecessors, as after the correction of a mistyped `destination`. A restore is finished first.
+pub fn in_store(before: LineageStatus, folder: &str) -> LineageStatus {
+    let store = folder.rsplit_once('/').map(|(store, _)| store.to_owned());
+    let phase = match before.phase {
+        phase if before.store.is_none() || before.store == store => phase,
+        Phase::Searching => Phase::Searching,
+        Phase::Restoring => return before,
+        Phase::Provisional if before.loss.is_none() => return before,
+        Phase::Unrecorded | Phase::Provisional | Phase::Established => Phase::Unrecorded,
+    };
+    LineageStatus { phase, store, ..before }
+}
+
 /// Notes why a pass has failed. An error that differs only in its end, as by the id of a request, leaves the status alone.
 pub fn failed(cluster: &StorageCluster, before: LineageStatus, error: String) -> LineageStatus {
     let start = |text: &str| text.chars().take(100).collect::<String>();

@@ -35,6 +35,8 @@ pub struct ScheduleObservation {
     pub tables: Vec<Table>,
     /// The `Backup` objects with this schedule's label.
     pub backups: Vec<Backup>,
+    /// Whether its storage cluster exists, and admits this namespace.
+    pub has_cluster: bool,
     /// What the schedule says while its storage cluster hibernates. It counts as suspended meanwhile.
     pub hibernation: Option<Health>,
     /// The creation time of the newest backup that may lack its key.
@@ -155,6 +157,7 @@ fn follow(
         health: observed
             .hibernation
             .clone()
+            .or_else(|| without_cluster(observed))
             .or(awaited)
             .unwrap_or_else(|| health(tables, &backups)),
         status,
@@ -317,6 +320,16 @@ fn oldest(
     let times = tables.iter().map(|table| time(backups.get(table.as_str())?));
     let times: Option<Vec<Timestamp>> = times.collect();
     times?.into_iter().min().map(|time| time.to_string())
+}
+
+/// Returns the health of a schedule whose storage cluster is gone. Its earlier backups say nothing about the next run.
+fn without_cluster(observed: &ScheduleObservation) -> Option<Health> {
+    let name = observed.object.spec.storage_cluster.as_deref().unwrap_or(DEFAULT_STORAGE_CLUSTER);
+    (!observed.has_cluster).then(|| Health::Recoverable {
+        available: false,
+        reason: Reason::StorageClusterNotFound,
+        message: super::guests::not_found(name),
+    })
 }
 
 /// The last backup of each table decides.

@@ -242,6 +242,10 @@ fn unwell_node(observed: &StorageObservation, name: &str) -> Option<UnwellNode> 
     let members = observed.cluster.iter().flat_map(|cluster| &cluster.nodes);
     let said = members.chain(&observed.outsiders).find(|node| node.name == name);
     match said {
+        // The peers know only that the node is silent. The kubelet knows why its container does not run.
+        Some(node) if node.state != NodeState::Ready && !pod.is_running => {
+            unwell(&node.state.to_string(), trouble.or_else(|| node.reason.clone()))
+        }
         Some(node) if node.state != NodeState::Ready => {
             unwell(&node.state.to_string(), node.reason.clone().or(trouble))
         }

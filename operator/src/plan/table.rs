@@ -540,7 +540,7 @@ fn adoption(object: &Table, table: &ServiceTable) -> Option<EventDraft> {
         Some(_) => Some(EventDraft::warning(
             "TableReplaced",
             format!(
-                "table {} was deleted and created again by someone else; its id is {} now",
+                "table {} was restored, or deleted and created again; its id is {} now",
                 object.spec.table_name, table.table_id
             ),
         )),

@@ -290,6 +290,31 @@ async fn a_cluster_that_serves_already_is_recorded_and_never_restored_or_held() 
 }
 
 #[tokio::test]
+async fn a_cluster_searches_again_and_is_recorded_when_its_mistyped_store_is_corrected() {
+    let (right, store) = (FakeStore::default(), FakeStore::default());
+    served(&right, "one", latest()).await;
+    let world = founded(&store, "two", latest()).await;
+    let write_to = |folder: &str| {
+        world.database.change(|view| view.store_location = Some(folder.to_owned()));
+    };
+    write_to("s3://buckt/two");
+    world.passes(6).await;
+    assert_eq!((world.ready(TABLE).0, world.cluster_loss()), (json!("Synced"), None));
+
+    std::mem::swap(&mut *store.0.lock(), &mut *right.0.lock());
+    write_to("s3://bucket/two");
+    world.passes(2).await;
+    let loss = world.cluster_loss().expect("the predecessor is not noticed");
+    assert!(loss.contains("s3://bucket/one, which has orders"), "{loss}");
+    assert!(store.0.lock().folder("two").origin.is_some() && world.database.restores().is_empty());
+
+    store.0.lock().folders.clear();
+    write_to("s3://empty/two");
+    world.passes(2).await;
+    assert!(store.0.lock().folder("two").origin.is_some() && world.cluster_loss().is_none());
+}
+
+#[tokio::test]
 async fn no_guest_is_admitted_before_the_tables_are_back() {
     let store = FakeStore::default();
     served(&store, "one", latest()).await;

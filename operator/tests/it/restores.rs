@@ -49,6 +49,19 @@ async fn a_lost_table_comes_back_from_a_backup_object() {
 }
 
 #[tokio::test]
+async fn the_name_of_a_backup_never_leads_into_another_path_of_the_api_server() {
+    for name in ["shop/nightly", "../../shop/backups/nightly", "..", "a b"] {
+        let world = World::new();
+        world.bring_up_with_backups().await;
+        world.database.lose_tables();
+        apply_restored(&world, json!({"backup": name}));
+        world.passes(3).await;
+        let (_, message) = world.ready(TABLE);
+        assert!(message.contains(&format!("no Backup {name} in this namespace")), "{message}");
+    }
+}
+
+#[tokio::test]
 async fn a_restore_whose_answer_got_lost_is_recognised() {
     let world = World::new();
     world.bring_up_with_backups().await;

@@ -146,6 +146,25 @@ async fn a_restore_waits_until_the_cluster_has_its_key() {
 }
 
 #[tokio::test]
+async fn a_cluster_whose_secret_has_lost_the_key_in_use_is_degraded_and_restores_nothing() {
+    let world = World::new();
+    world.bring_up_with_backups().await;
+    world.database.lose_everything("new");
+    world.add_master_key();
+    let said = json!({"state": "On", "problem": "a lacks the key", "lacksMasterKey": true});
+    world.database.change(|view| view.encryption = from_value(said).unwrap());
+    world.api.change(STORAGE, json!({"spec": {"encryption": {"secretName": "master"}, "restore": {"location": "s3://bucket/old"}}}));
+    world.passes(3).await;
+    let degraded = world.condition(STORAGE, "Degraded");
+    assert_eq!([&degraded["status"], &degraded["reason"]], ["True", "MasterKeyNotUsable"]);
+    assert!(degraded["message"].to_string().contains("-n shop --cluster default keys adopt"));
+    assert_eq!(world.database.restores().len(), 0);
+    world.report_encryption("On");
+    world.passes(2).await;
+    assert_eq!(world.database.restores().len(), 1);
+}
+
+#[tokio::test]
 async fn the_key_of_an_unfinished_rollout_stays_unless_a_pod_serves_without_it() {
     let world = World::new();
     world.bring_up().await;

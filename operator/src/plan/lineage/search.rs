@@ -149,7 +149,10 @@ impl<'a> Search<'a> {
     /// Why the operator would not restore this predecessor by itself.
     fn obstacle(&self, origin: &Origin, preview: &Preview) -> Option<String> {
         if !preview.damage.is_empty() {
-            return Some(format!("its files are damaged ({})", some_of(&preview.damage)));
+            return Some(format!(
+                "its files are unreadable or damaged ({})",
+                some_of(&preview.damage)
+            ));
         }
         if preview.tables.iter().all(|(_, time)| time.is_none()) {
             return Some("none of its tables has a backup or an archive".to_owned());

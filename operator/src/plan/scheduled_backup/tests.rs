@@ -31,6 +31,7 @@ fn nightly() -> ScheduleObservation {
         object,
         tables: vec![table("orders", &[("tier", "gold")])],
         backups: Vec::new(),
+        has_cluster: true,
         hibernation: None,
         keys_in_doubt_until: None,
         now: at("2026-01-01T12:00:01Z"),
@@ -233,4 +234,10 @@ fn a_day_that_never_comes_is_refused() {
         plan(&observed).health.words(),
         ("InvalidSpec", "spec.schedule: matches no future date")
     );
+}
+
+#[test]
+fn a_schedule_without_its_cluster_is_not_ready() {
+    let observed = ScheduleObservation { has_cluster: false, ..nightly() };
+    assert_eq!(plan(&observed).health.reason(), Reason::StorageClusterNotFound);
 }

@@ -175,6 +175,16 @@ fn a_lost_node_degrades() {
 }
 
 #[test]
+fn the_end_of_a_container_explains_a_silent_node() {
+    let mut observed = ready();
+    let pod = &mut observed.pods[1];
+    (pod.is_ready, pod.is_running, pod.trouble) = (false, false, Some("OOMKilled".to_owned()));
+    let node = &mut observed.cluster.as_mut().unwrap().nodes[1];
+    (node.state, node.reason) = (NodeState::Unreachable, Some("no answer".to_owned()));
+    assert_eq!(plan(&observed).health.words().1, "default-storage-b-0 is Unreachable: OOMKilled");
+}
+
+#[test]
 fn the_last_node_of_a_rolling_update_is_no_trouble() {
     let mut observed = observation(world());
     known(&mut observed, "id");
