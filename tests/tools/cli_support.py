@@ -29,14 +29,14 @@ class Stator:
         self.command = [program or os.environ["STATOR_CLI"], *arguments]
         self.environment = environment(**variables)
 
-    def __call__(self, *arguments, code=0, given=b"", **options):
+    def __call__(self, *arguments, code=0, given=b"", timeout=DEADLINE_SECONDS, **options):
         """Runs it to its end. `code` is the exit code that it must have, or `None` for any."""
         done = subprocess.run(
             [*self.command, *map(str, arguments)],
             input=given,
             capture_output=True,
             env=self.environment,
-            timeout=DEADLINE_SECONDS,
+            timeout=timeout,
             **options,
         )
         done.out, done.err = done.stdout.decode(errors="replace"), done.stderr.decode()

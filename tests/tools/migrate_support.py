@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
@@ -130,11 +131,12 @@ class Journal:
 
 @contextlib.contextmanager
 def repeating(action: Callable[[], object]) -> Iterator[None]:
-    stop, errors = threading.Event(), []
+    """Repeats an action, ever more slowly. So a replay catches up with its writes, however slow the machine is."""
+    stop, errors, began = threading.Event(), [], time.monotonic()
 
     def repeat() -> None:
         try:
-            while not stop.wait(0.05):
+            while not stop.wait(0.05 + (time.monotonic() - began) / 200):
                 action()
         except Exception as error:
             errors.append(error)

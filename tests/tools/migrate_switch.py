@@ -8,7 +8,7 @@ from amazon import Amazon
 from amazon_stream import RefusalError, Shape
 from cli_support import eventually
 from conftest import conformance
-from migrate_support import ITEMS, Journal, Json, Migration, Worker, World, item, repeating
+from migrate_support import ITEMS, WORKER_SECONDS, Journal, Json, Migration, Worker, World, item, repeating
 
 
 @contextlib.contextmanager
@@ -154,10 +154,12 @@ def too_many_changed_keys_are_dropped_for_a_full_comparison(world: World) -> Non
         for first in range(0, keys, 25):
             puts = [{"PutRequest": {"Item": {"id": {"S": f"{n:02000}"}}}} for n in range(first, first + 25)]
             migration.source.client.batch_write_item(RequestItems={migration.name: puts})
-        eventually(lambda: "too many items differ" in migration.progress().get("fullComparisonReason", ""))
+        eventually(
+            lambda: "too many items differ" in migration.progress().get("fullComparisonReason", ""), WORKER_SECONDS
+        )
         # The batch that the replay has open stays until the end.
         eventually(lambda: sum(entry.startswith("changed/") for entry in migration.entries()) <= 1)
-        said = migration.stator("finish", migration.name, "--read-units=100000").err
+        said = migration.stator("finish", migration.name, "--read-units=100000", timeout=WORKER_SECONDS).err
     assert f"{keys + 1} items compared, 0 repaired (full comparison, because too many" in said
 
 
