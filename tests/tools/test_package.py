@@ -50,7 +50,9 @@ def commands(prefix, words):
     """Each command with its short help, which is the program's own account of its flags."""
     said = run(prefix / "bin" / words[0], *words[1:], "-h")
     yield words, said
-    listed = said.partition("Commands:\n")[2].partition("\n\n")[0]
+    # `stator` lists its commands in several groups, each with its own heading.
+    groups = re.findall(r"^(?!Arguments|Examples)[A-Z][\w ]+:\n(  [a-z].*?)\n\n", said, re.MULTILINE | re.DOTALL)
+    listed = "\n".join(groups)
     for name in re.findall(r"^  (\S+)", listed, re.MULTILINE):
         if name != "help":
             yield from commands(prefix, [*words, name])
