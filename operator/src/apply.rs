@@ -1,7 +1,6 @@
 //! All writes to Kubernetes. An object is written only when it differs, so a converged cluster causes no writes.
 
 mod claims;
-mod named;
 mod pods;
 
 use std::{collections::BTreeMap, fmt::Debug};
@@ -27,7 +26,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use thiserror::Error;
 
-pub use self::named::GetNamed;
 use crate::{
     children::{self, Child},
     crd::{Backup, Table, TableSpec},

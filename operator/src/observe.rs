@@ -3,6 +3,7 @@
 mod ends;
 mod grantors;
 mod kube_nodes;
+mod named;
 mod refusals;
 mod sets;
 mod volumes;
@@ -28,6 +29,7 @@ use crate::{
 
 pub use grantors::grantors;
 pub use kube_nodes::{kube_node_labels, lost_kube_nodes};
+pub use named::GetNamed;
 pub use refusals::refused_pods;
 pub use sets::{listed_nodes, placement, storage_sets};
 pub use volumes::stranded_pods;

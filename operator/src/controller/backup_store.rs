@@ -6,12 +6,12 @@ use kube::Api;
 
 use super::{Context, ReconcileError, placement};
 use crate::{
-    apply::GetNamed as _,
     crd::{
         StorageCluster,
         backup_store::{BackupStore, CertificateAuthority},
     },
     names::StorageNames,
+    observe::GetNamed as _,
     plan::volumes::{Writers, shared_claim_trouble},
     size::Size,
 };

@@ -5,13 +5,13 @@ use kube::ResourceExt as _;
 
 use super::{Context, ReconcileError, absence, backup_store::has_authority};
 use crate::{
-    apply::GetNamed as _,
     children::secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY, member},
     crd::{
         StorageCluster,
         security::{Encryption, MASTER_KEY, VAULT_TOKEN},
     },
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
+    observe::GetNamed as _,
     plan::encryption::{has_begun, known},
 };
 

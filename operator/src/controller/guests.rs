@@ -4,9 +4,9 @@ use kube::ResourceExt as _;
 
 use super::{Context, ReconcileError, database::Database, placement::unless_forbidden};
 use crate::{
-    apply::GetNamed as _,
     crd::{Reason, StorageCluster, TableSpec, guest::Guest},
     names::StorageNames,
+    observe::GetNamed as _,
     plan::{
         Health,
         guests::{

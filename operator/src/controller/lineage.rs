@@ -33,7 +33,7 @@ const REPEAT_AFTER: SignedDuration = SignedDuration::from_hours(1);
 #[derive(Default)]
 pub(super) struct Records(Mutex<BTreeMap<String, (Record, Timestamp)>>);
 
-/// The location of a folder as the nodes report it, and its origin. The spec names another store before the nodes have it.
+/// The location of a folder, and its origin. The location comes from the nodes, because they adopt a changed spec only when they restart.
 type Record = (Option<String>, Origin);
 
 impl Records {

@@ -12,10 +12,10 @@ use super::{
     worker::Workers,
 };
 use crate::{
-    apply::GetNamed as _,
     children::{extend, worker::gateway},
     crd::{RestGateway, Table, access::Role, rest_gateway::RestGatewayStatus},
     names::WorkerNames,
+    observe::GetNamed as _,
     plan::{
         Health,
         dependent::waiting_for,

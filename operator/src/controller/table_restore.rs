@@ -4,8 +4,8 @@ use kube::Api;
 
 use super::{Context, ReconcileError, database::Database};
 use crate::{
-    apply::GetNamed as _,
     crd::{Backup, StorageCluster, TableSpec},
+    observe::GetNamed as _,
     plan::{
         guests::{guest, may_restore},
         restore::{RestoreSource, source},

@@ -11,7 +11,6 @@ use super::{
 };
 use crate::{
     apply::ConvergeError,
-    apply::GetNamed as _,
     children::{
         Child, owner,
         secrets::{Keys, is_ours, member, secret},
@@ -19,6 +18,7 @@ use crate::{
     },
     crd::{Reason, StorageCluster, security::ClientTls},
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
+    observe::GetNamed as _,
     plan::{
         Health,
         rollout::RolloutStep,

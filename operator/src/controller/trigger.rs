@@ -10,10 +10,10 @@ use super::{
     worker::{StateAccess, Workers},
 };
 use crate::{
-    apply::GetNamed as _,
     children::worker::trigger::{secrets, workload},
     crd::{StorageCluster, Table, Trigger},
     names::WorkerNames,
+    observe::GetNamed as _,
     plan::{
         Health,
         worker::{

@@ -10,13 +10,13 @@ use super::{
     table::cluster_state,
 };
 use crate::{
-    apply::GetNamed as _,
     children::{
         owner,
         worker::{self, SecretUse, Workload},
     },
     crd::{Reason, StorageCluster},
     names::{STATE_TABLE, StorageNames, WORKER_OPS_PORT, WorkerNames},
+    observe::GetNamed as _,
     observe::{self, AddressedPod},
     plan::{
         EventDraft, Health,

@@ -19,7 +19,7 @@ pub struct EncryptionView {
     pub message: String,
     /// What is wrong at present, if anything.
     pub problem: Option<String>,
-    /// Whether the key file of a running node lacks the master key in use. Its memory may have the last copy.
+    /// Whether the key file of a running node lacks the master key in use. That node may hold the last copy in memory.
     pub lacks_master_key: bool,
 }
 

@@ -41,7 +41,7 @@ pub fn guest<'a>(cluster: &'a StorageCluster, namespace: &str) -> Option<&'a Gue
 pub fn not_found(reference: &str) -> String {
     match StorageNames::of_host(reference) {
         Some(_) => format!(
-            "there is no StorageCluster {reference} that admits this namespace in spec.guests; name a cluster of this namespace without the namespace"
+            "there is no StorageCluster {reference} that admits this namespace in spec.guests; for a cluster in this namespace, give only its name"
         ),
         None => format!("there is no StorageCluster {reference} in this namespace"),
     }

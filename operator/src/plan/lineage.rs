@@ -111,9 +111,9 @@ pub fn with_status(cluster: &StorageCluster, lineage: Option<&LineageStatus>) ->
     cluster
 }
 
-/// Returns the status of a cluster whose nodes all write `folder`.
+/// Returns the status of a cluster whose nodes all write their backups into `folder`.
 ///
-/// Another store may have other predecessors, as after the correction of a mistyped `destination`. A restore is finished first.
+/// If the store has changed, the search begins again, because the new store may have other predecessors. A running restore finishes first.
 pub fn in_store(before: LineageStatus, folder: &str) -> LineageStatus {
     let store = folder.rsplit_once('/').map(|(store, _)| store.to_owned());
     let phase = match before.phase {

@@ -7,7 +7,9 @@ use serde::de::DeserializeOwned;
 
 /// Reads by a name that nobody has validated.
 pub trait GetNamed<K> {
-    /// Returns the object, or `None` if there is none. No object has a name such as `shop/orders`, which would change the request's path.
+    /// Returns the object, or `None` if there is none.
+    ///
+    /// An invalid name such as `shop/orders` gives `None` without a request, because it would change the request's path.
     fn get_named(&self, name: &str) -> impl Future<Output = kube::Result<Option<K>>> + Send;
 }
 
