@@ -14,7 +14,7 @@ pub struct TroubledRequests {
     pub failed: u64,
     /// The requests whose client left before the answer.
     pub abandoned: u64,
-    /// The requests that were throttled for overload, or until compactions have freed disk space.
+    /// The requests that were throttled, because of overload or a nearly full disk.
     pub refused: u64,
     /// The reads and writes of items that were answered, but slowly.
     pub slow: u64,

@@ -7,7 +7,7 @@ use stator_core::options::{PartitionLimits, ScrubOptions, Upkeep};
 
 use super::QuotaArgs;
 
-/// The limit of `--archive-drop-changes`: an hour of one megabyte a second.
+/// The most bytes that wait with `--archive-drop-changes`. At one megabyte of changes a second, they last for an hour.
 const ARCHIVE_WAITING_BYTES: u64 = 4 << 30;
 
 /// Times of a node's background work.

@@ -204,7 +204,7 @@ impl Admitted<'_> {
         let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
         self.watch.end = Ok(outcome);
         if result.is_err() && self.watch.stage == Stage::Compaction {
-            // It was refused instead of a longer wait, which counts towards the slowest stage.
+            // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
             self.watch.times.add(Stage::Compaction, SLOW);
             self.watch.end = Err(Refusal::Overloaded);
         }

@@ -42,8 +42,8 @@ pub(super) struct Preparation {
 impl Transactions {
     /// Asks the participants to lock their items.
     ///
-    /// After an action has failed, the later groups are still asked, without a wait: clients act on the reason of each action.
-    /// They are left unasked only after an error, which refuses the whole request.
+    /// If an action fails, it still asks the remaining groups, because clients need the reason of each action. These groups do not wait.
+    /// It stops early only after an error, which refuses the whole request.
     pub(super) async fn prepare_everywhere(
         &self,
         message: &RunMessage,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::call;
 
-/// Tells `node` again and again that the disks of its peers are tight, because their own reports replace that.
+/// Makes `node` believe that the disks of its peers are tight. It repeats this, because their real reports overwrite it.
 async fn report_tight_peers(node: &Database) {
     let (size_bytes, reserved_bytes) = (1_000 << 20, 100 << 20);
     let disk = DiskStatus { size_bytes, free_bytes: 101 << 20, reserved_bytes, is_short: false };
