@@ -34,7 +34,7 @@ pub(crate) struct Detector {
     usual: Option<Duration>,
     /// The running time without load: that of requests that started alone, or the lowest `usual` since.
     unloaded: Option<Duration>,
-    /// The time of the last answer, or the beginning of the lane.
+    /// The time of the last answer, or when the lane last ceased to be empty.
     answered_at: Instant,
     evidence: Option<Evidence>,
 }
@@ -86,6 +86,10 @@ impl Detector {
 
     pub(crate) fn silent_for(&self, now: Instant) -> Duration {
         now - self.answered_at
+    }
+
+    pub(crate) fn resume(&mut self, now: Instant) {
+        self.answered_at = now;
     }
 
     /// Notes the latency of an answer.

@@ -27,7 +27,7 @@ pub(crate) enum Verdict {
     IsRefused,
 }
 
-/// The requests that compete with each other. A lane exists only while it has requests, so an empty queue ends any overload.
+/// The requests that compete with each other.
 #[derive(Debug)]
 pub(crate) struct Lane {
     running_max: Option<usize>,
@@ -49,6 +49,8 @@ struct Overload {
     limited_since: Option<Instant>,
     /// When a request has last waited too long.
     late_at: Instant,
+    /// A request was refused or lost, so its client will retry.
+    expects_retries: bool,
 }
 
 impl Overload {
@@ -79,6 +81,17 @@ impl Lane {
         self.running + self.queue.len()
     }
 
+    /// Whether the overload outlasts an empty lane. Clients that back off return in waves, and an unlimited lane would lose each wave.
+    pub(crate) fn expects_retries(&self, now: Instant) -> bool {
+        self.overload.as_ref().is_some_and(|it| it.expects_retries && now - it.late_at <= CALM)
+    }
+
+    /// Returns this empty lane for new requests. The time without requests does not count as time without answers.
+    pub(crate) fn resumed(mut self, now: Instant) -> Self {
+        self.detector.resume(now);
+        self
+    }
+
     /// Starts a new request, or else queues it.
     pub(crate) fn arrive(&mut self, id: Id, caller: u64, now: Instant) -> Option<Start> {
         if self.queue.len() == 0 && self.has_room() {
@@ -103,6 +116,7 @@ impl Lane {
                 window: Window::new(),
                 limited_since: None,
                 late_at: now,
+                expects_retries: false,
             });
             return;
         };
@@ -110,6 +124,7 @@ impl Lane {
         if let Some(age) = lost_after {
             overload.patience = average(Some(overload.patience(now)), age, 4);
             overload.patience_seen_at = now;
+            overload.expects_retries = true;
         }
         if let (Some(start), Some(limited_since)) = (ended.start, overload.limited_since)
             && start.at >= limited_since
@@ -148,6 +163,7 @@ impl Lane {
             let (id, arrived) = self.queue.pop_late(limit, now)?;
             overload.late_at = now;
             if is_moving && overload.limited_since.is_some_and(|since| arrived >= since + GRACE) {
+                overload.expects_retries = true;
                 return Some(id);
             }
             self.queue.set_aside(id, arrived);

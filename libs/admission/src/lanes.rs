@@ -27,6 +27,8 @@ pub(crate) struct Lanes {
     requests: BTreeMap<Id, Record>,
     /// It has no empty lane.
     lanes: BTreeMap<LaneId, Lane>,
+    /// The empty lanes that expect retries. Each insertion removes those that no longer do.
+    paused: BTreeMap<LaneId, Lane>,
     /// The number of requests for each lane and key, outside the lanes of hot keys. It has no zeros.
     keys: BTreeMap<(u64, u64), usize>,
 }
@@ -58,8 +60,8 @@ pub(crate) struct Accepted {
 
 impl Lanes {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (requests, lanes, keys) = Default::default();
-        Self { limits, next_id: 0, requests, lanes, keys }
+        let (requests, lanes, paused, keys) = Default::default();
+        Self { limits, next_id: 0, requests, lanes, paused, keys }
     }
 
     /// Starts or queues a request. `decided` gets the waiting requests whose phase changes, which may include this one.
@@ -76,9 +78,11 @@ impl Lanes {
             return Err(Refusal::Full);
         }
         if held == 0 {
-            let lane = match self.lanes.get(&(request.lane, None)) {
-                Some(whole) => whole.for_hot_key(now),
-                None => Lane::new(self.limits.running_max, now),
+            let paused = self.paused.remove(&lane_id).filter(|lane| lane.expects_retries(now));
+            let lane = match (paused, self.lanes.get(&(request.lane, None))) {
+                (Some(paused), _) => paused.resumed(now),
+                (None, Some(whole)) => whole.for_hot_key(now),
+                (None, None) => Lane::new(self.limits.running_max, now),
             };
             self.lanes.insert(lane_id, lane);
         }
@@ -147,8 +151,11 @@ impl Lanes {
             };
             decided(id);
         }
-        if lane.requests() == 0 {
-            self.lanes.remove(&lane_id);
+        if lane.requests() == 0
+            && let Some(lane) = self.lanes.remove(&lane_id).filter(|it| it.expects_retries(now))
+        {
+            self.paused.retain(|_, lane| lane.expects_retries(now));
+            self.paused.insert(lane_id, lane);
         }
     }
 }

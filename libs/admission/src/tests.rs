@@ -172,6 +172,27 @@ async fn goodput_stays_near_the_capacity_and_returns() {
     }
 }
 
+/// Clients with a fixed backoff return in waves, and the lane is empty between two of them.
+#[tokio::test(start_paused = true)]
+async fn a_pause_between_waves_of_retries_does_not_end_the_overload() {
+    let (service, seen) = (Service::new(1, 1, 50), Mutex::default());
+    let is_lost = async |number| {
+        let own = Mutex::<Seen>::default();
+        let is_answered = service.attempt(IMPATIENT, number, &own).await;
+        !is_answered && own.into_inner().refusals.is_empty()
+    };
+    service.closed_loop(IMPATIENT, 500, 0.0..5.0).await;
+    for wave in 0..5 {
+        sleep(SECOND).await;
+        assert!(service.nodes[0].is_empty());
+        let lost = join_all((0..500).map(is_lost)).await.into_iter().filter(|it| *it).count();
+        assert_eq!(lost, 0, "wave {wave}");
+    }
+    sleep(SECOND * 6).await;
+    join_all((0..90).map(|number| service.attempt(PATIENT, number, &seen))).await;
+    assert_eq!(seen.into_inner().refusals, []);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_crowd_without_timeouts_is_throttled() {
     check_overload(Service::new(1, 2, 10), PATIENT, 2.0).await;
