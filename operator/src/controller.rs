@@ -344,9 +344,7 @@ fn run<K, F>(
             let key = key_of(&object);
             let context_after = Arc::clone(&context);
             let (lanes, reconcile, token) = (Arc::clone(&lanes), Arc::clone(&reconcile), token.clone());
-            let namespace = object.meta().namespace.as_deref().unwrap_or_default();
-            let cluster = object.0.as_ref().ok().and_then(K::storage_cluster).unwrap_or_default();
-            let lane = format!("{namespace}/{cluster}");
+            let lane = lanes::lane_of(&object);
             async move {
                 let Some(_slot) = token.run_until_cancelled(lanes.enter(lane)).await else {
                     return Ok(Action::await_change());

@@ -8,8 +8,12 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use kube::{Resource as _, core::DeserializeGuard};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::report::{Reported, known_conditions};
+use crate::crd::condition::{DEGRADED, find};
 
 /// Reconciles of one lane that run at the same time. They mostly wait for answers.
 pub(super) const PER_LANE: usize = 8;
@@ -27,6 +31,17 @@ pub(super) struct Lanes {
 /// The right to reconcile, until it is dropped.
 pub(super) struct Slot {
     _permits: [OwnedSemaphorePermit; 2],
+}
+
+/// Returns the name of an object's lane. Objects that keep failing have their own, so that a new or edited one does not wait behind them.
+pub(super) fn lane_of<K: Reported>(object: &DeserializeGuard<K>) -> String {
+    let (meta, readable) = (object.meta(), object.0.as_ref().ok());
+    let namespace = meta.namespace.as_deref().unwrap_or_default();
+    let cluster = readable.and_then(K::storage_cluster).unwrap_or_default();
+    let degraded = readable.and_then(|it| find(known_conditions(it), DEGRADED));
+    let is_failing =
+        degraded.is_some_and(|it| it.is_true() && it.observed_generation == meta.generation);
+    format!("{namespace}/{cluster}/{is_failing}")
 }
 
 impl Lanes {
@@ -59,8 +74,28 @@ mod tests {
     use std::time::Duration;
 
     use futures::future::join_all;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::crd::Table;
+
+    #[test]
+    fn a_new_healthy_or_edited_table_does_not_wait_behind_failing_ones() {
+        let lane = |status: Value| {
+            let metadata = json!({"name": "orders", "namespace": "shop", "generation": 2});
+            let spec = json!({"tableName": "orders", "attributeDefinitions": [], "keySchema": []});
+            let table = json!({"metadata": metadata, "spec": spec, "status": status});
+            lane_of(&DeserializeGuard(Ok(serde_json::from_value::<Table>(table).unwrap())))
+        };
+        let degraded = |status: &str, generation: i64| {
+            let condition =
+                json!({"type": DEGRADED, "status": status, "observedGeneration": generation});
+            lane(json!({"conditions": [condition]}))
+        };
+        let new = lane(Value::Null);
+        assert_ne!(degraded("True", 2), new);
+        assert_eq!([degraded("False", 2), degraded("True", 1)], [new.clone(), new]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_new_object_does_not_wait_for_the_queues_of_other_clusters() {

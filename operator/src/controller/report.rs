@@ -220,7 +220,7 @@ pub(super) async fn note<K: Reported>(
     Ok(noted)
 }
 
-fn known_conditions<K: Reported>(object: &K) -> &[Condition] {
+pub(super) fn known_conditions<K: Reported>(object: &K) -> &[Condition] {
     object.status().map(CommonStatus::conditions).unwrap_or_default()
 }
 

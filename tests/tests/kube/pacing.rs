@@ -10,7 +10,7 @@ use stator_tests::client::{Answer, Client};
 
 use super::endpoints;
 use super::installation::{OPERATOR_NAMESPACE, chart, example, healthy, install_chart, turn};
-use super::kubectl::{NAMESPACE, apply, get, is_settled, kubectl, run, wait_for};
+use super::kubectl::{NAMESPACE, apply, get, kubectl, run, wait_for};
 use super::lifecycle::{LIMIT, key};
 use super::namespace::Namespace;
 use super::undo::Undo;
@@ -151,18 +151,21 @@ fn a_thousand_tables_at_rest_cause_less_than_one_call_a_second() {
     assert!(rate > 0.0 && rate < 1.0, "{rate}");
 }
 
-/// The median of three times until a new Table of the installation is ready.
-fn time_until_ready(name: &str) -> Duration {
+/// The median of three times until a new Table of the namespace is ready.
+fn time_until_ready(namespace: &str, name: &str) -> Duration {
     let mut times = [0, 1, 2].map(|at| {
         let name = format!("{name}-{at}");
         let mut table: Value =
             serde_yaml_ng::from_str(&example().replace("orders", &name)).unwrap();
         table["metadata"]["annotations"] = json!({"services.k8s.aws/deletion-policy": "delete"});
+        let (file, object) = (tempfile::NamedTempFile::new().unwrap(), format!("table/{name}"));
+        std::fs::write(file.path(), table.to_string()).unwrap();
+        let inside = |arguments: &[&str]| run(kubectl(arguments).args(["--namespace", namespace]));
         let began = Instant::now();
-        apply(&table.to_string());
-        wait_for(&name, LIMIT, || is_settled(&["table", &name]).then_some(()));
+        inside(&["create", "--filename", file.path().to_str().unwrap()]);
+        inside(&["wait", &object, "--for=condition=Ready", "--timeout=120s"]);
         let time = began.elapsed();
-        run(&mut kubectl(&["delete", "table", &name]));
+        inside(&["delete", &object]);
         time
     });
     times.sort();
@@ -174,14 +177,17 @@ fn time_until_ready(name: &str) -> Duration {
 fn a_new_table_becomes_ready_beside_two_hundred_failing_ones() {
     let _turn = turn();
     let namespace = Namespace::create("stator-e2e-failing", json!({}), &[]);
-    let alone = time_until_ready("alone");
+    let clusters = [("another cluster", NAMESPACE), ("its own cluster", namespace.0)];
+    let alone = clusters.map(|(_, namespace)| time_until_ready(namespace, "alone"));
     // Their cluster has no backup store.
     let recovery = json!({"continuousBackups": {"pointInTimeRecoveryEnabled": true}});
     namespace.apply(&tables(200, &recovery));
     await_tables(namespace.0, "Degraded", 200);
-    let beside = time_until_ready("beside");
-    let ratio = beside.as_secs_f64() / alone.as_secs_f64();
-    eprintln!(
-        "a new Table is ready after {alone:.1?} alone, and {beside:.1?} beside them: {ratio:.1} times"
-    );
+    for ((cluster, namespace), alone) in clusters.into_iter().zip(alone) {
+        let beside = time_until_ready(namespace, "beside");
+        let ratio = beside.as_secs_f64() / alone.as_secs_f64();
+        eprintln!(
+            "a new Table is ready after {alone:.1?} alone, and {beside:.1?} beside failing ones of {cluster}: {ratio:.1} times"
+        );
+    }
 }

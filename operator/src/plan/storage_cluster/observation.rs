@@ -148,7 +148,7 @@ pub struct StorageObservation {
     pub image: String,
     /// URL of the DynamoDB API.
     pub endpoint: String,
-    /// The names of all pods that there are to be now. The spec may ask for others ([`resize`]).
+    /// The names of all pods that there are to be now. The spec may ask for others ([`crate::plan::resize`]).
     pub present: Vec<String>,
     /// Read after our writes.
     pub sets: Vec<StatefulSetView>,
