@@ -43,9 +43,9 @@ def ports():
 def start(tmp_path, ports):
     started = []
 
-    def call(*flags, **variables):
+    def call(*flags, first_port=ports[0], **variables):
         command = [os.environ["STATOR_XTASK"], "demo", "--no-build", "--profile", "dev", "--python", sys.executable]
-        command += ["--data-dir", tmp_path / "data", "--first-port", str(ports[0]), *flags]
+        command += ["--data-dir", tmp_path / "data", "--first-port", str(first_port), *flags]
         # The group stands for the terminal's: Ctrl-C reaches all of it.
         demo = subprocess.Popen(
             command,
@@ -157,6 +157,13 @@ def test_a_taken_port_is_named_before_anything_starts(start, ports, tmp_path):
     assert f"cannot listen on 127.0.0.1:{ports[5]}" in screen
     assert "--first-port" in screen
     assert not (tmp_path / "data").exists()
+
+
+def test_a_second_demo_in_the_same_folder_is_refused_before_it_writes_logs(start, ports, tmp_path):
+    read_until(start(), "AWS_SECRET_ACCESS_KEY")
+    screen = screen_of(start(first_port=ports[7]), code=1)
+    assert "another demo uses" in screen
+    assert (tmp_path / "data/logs/node.log").read_text().count("effective configuration") == 1
 
 
 def test_a_node_that_cannot_start_is_quoted_from_its_log(start, tmp_path):

@@ -33,10 +33,10 @@ pub(crate) struct Options {
     /// Folder for the data and the logs, which are kept (default: .stator/demo in the workspace).
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Listen on up to 15 ports in a row from this one, instead of the usual ones.
+    /// Listen on up to 14 ports in a row from this one, instead of the usual ones.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..=65_000), conflicts_with = "kubernetes")]
     first_port: Option<u16>,
-    /// The manifest to apply, relative to the root of the clone.
+    /// The manifest to apply, relative to the root of the clone. For any other than the shipped one, the demo also builds the operator.
     #[arg(long, default_value = "examples/orders.yaml")]
     manifest: PathBuf,
     /// End after the first reads and writes instead of serving until Ctrl-C.

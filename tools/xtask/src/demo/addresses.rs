@@ -9,7 +9,6 @@ const NODE: &str = "127.0.0.1:8000";
 const NODE_OPS: &str = "127.0.0.1:9090";
 const CACHE: &str = "127.0.0.1:8111";
 const CACHE_OPS: &str = "127.0.0.1:9091";
-const CACHE_PEERS: &str = "127.0.0.1:8112";
 
 /// How many storage nodes run.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -36,7 +35,6 @@ pub(super) struct Addresses {
     pub(super) others: Vec<Node>,
     pub(super) cache: String,
     pub(super) cache_ops: String,
-    pub(super) cache_peers: String,
 }
 
 pub(super) struct Node {
@@ -70,8 +68,8 @@ impl Addresses {
                 (first, Vec::from(others))
             }
         };
-        let [cache, cache_ops, cache_peers] = [CACHE, CACHE_OPS, CACHE_PEERS].map(next);
-        Self { first, others, cache, cache_ops, cache_peers }
+        let [cache, cache_ops] = [CACHE, CACHE_OPS].map(next);
+        Self { first, others, cache, cache_ops }
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -86,11 +84,7 @@ impl Addresses {
                 all.extend([(&*node.admin, "admin API"), (rpc.as_str(), "storage-node's peers")]);
             }
         }
-        all.extend([
-            (&*self.cache, "dax-proxy"),
-            (&*self.cache_ops, "dax-proxy's metrics"),
-            (&*self.cache_peers, "dax-proxy's peers"),
-        ]);
+        all.extend([(&*self.cache, "dax-proxy"), (&*self.cache_ops, "dax-proxy's metrics")]);
         are_free(&all).map_err(|busy| {
             anyhow!(
                 "{busy}\nstop that program, or choose other ports with --first-port PORT; a second demo also needs --data-dir FOLDER"

@@ -115,7 +115,7 @@ fn print_endpoints(addresses: &Addresses, manifest: &Path) {
     println!("\nserving until Ctrl-C; edit {} to change the table", manifest.display());
     println!("  console        http://{}/console/{key}", first.admin);
     println!("  DynamoDB API   {}", apis.join(" "));
-    println!("  cache          http://{cache}, for DAX clients dax://{cache}");
+    println!("  cache          http://{cache}, for DAX clients dax://{cache}; it accepts any key");
     println!("  metrics        http://{}/metrics http://{cache_ops}/metrics", first.ops);
     println!(
         "for an AWS SDK or the AWS CLI, through the cache (a Scan there can miss writes for five minutes):"
@@ -123,4 +123,5 @@ fn print_endpoints(addresses: &Addresses, manifest: &Path) {
     for (name, value) in client_environment(cache) {
         println!("  export {name}={value}");
     }
+    println!("  unset AWS_PROFILE; export no_proxy=127.0.0.1");
 }

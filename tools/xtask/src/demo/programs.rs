@@ -27,6 +27,8 @@ pub(super) struct Programs<'a> {
     folder: PathBuf,
     /// The cache is the first.
     pub(super) children: Vec<OwnedChild>,
+    /// Keeps a second demo out of the folder. It is dropped after the children have stopped.
+    _lock: fs::File,
 }
 
 impl<'a> Programs<'a> {
@@ -39,8 +41,17 @@ impl<'a> Programs<'a> {
     ) -> Result<Self> {
         let logs = folder.join("logs");
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
-        let mut programs =
-            Self { addresses, profile, folder: folder.to_owned(), children: Vec::new() };
+        let lock = fs::File::create(logs.join("lock")).context("cannot create the demo's lock")?;
+        lock.try_lock().with_context(|| {
+            format!("another demo uses {}; choose another folder with --data-dir", folder.display())
+        })?;
+        let mut programs = Self {
+            addresses,
+            profile,
+            folder: folder.to_owned(),
+            children: Vec::new(),
+            _lock: lock,
+        };
         for node in addresses.nodes() {
             programs.start_node(node.name)?;
         }
@@ -100,12 +111,11 @@ impl<'a> Programs<'a> {
     }
 
     fn start_cache(&mut self) -> Result<()> {
-        let Addresses { first, cache, cache_ops, cache_peers, .. } = self.addresses;
+        let Addresses { first, cache, cache_ops, .. } = self.addresses;
         let mut command = local_command(&program_path(self.profile, "dax-proxy"), &first.api);
         command
             .args(["dev", "--upstream", &format!("http://{}", first.api), "--listen", cache])
-            .args(["--ops-listen", cache_ops, "--peer-listen", cache_peers])
-            .args(["--fresh-queries", "--data-dir"])
+            .args(["--ops-listen", cache_ops, "--fresh-queries", "--data-dir"])
             .arg(self.folder.join("cache"));
         // It stops first, so that it can finish its requests to the storage node.
         let child = OwnedChild::start_logged("cache", &mut command, self.log("cache"))?;
