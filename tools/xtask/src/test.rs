@@ -94,6 +94,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     disk::check(&phases)?;
     let _lock = junit::clear()?;
     left_out.iter().chain(&unmet).try_for_each(|what| needs::note_left_out(what))?;
+    if !unmet.is_empty() {
+        println!("docs/internals/testing.md lists what each phase needs");
+    }
     if phases.contains(&Phase::Downloads) {
         // Before the build, because only pip knows whether this Python has all packages.
         python::environment(python::TESTS)?;

@@ -89,7 +89,7 @@ const SCRIPTS: [&str; 12] = [
 pub(crate) fn check() -> Vec<Result<()>> {
     let mut checks = vec![setup::check(&NEEDED)];
     if !on_path("micromamba") {
-        checks.push(require(&["go", "helm"]).context("without micromamba"));
+        checks.push(require(&["go", "helm"]).context("needs micromamba, or else Go and helm"));
     }
     checks
 }
