@@ -4,7 +4,7 @@
 //! loaded there. `cargo xtask test --only kubernetes` does all of it. The tests share one installation. They run one after
 //! another in any order, and each leaves the installation healthy. They are ignored unless asked for.
 //! Those of the extended tier must also pass on a cluster of one node, where the phase `kind` runs them.
-//! [`readme`] and [`upgrade`] install the chart themselves, so each needs a new cluster.
+//! [`readme`] and [`upgrade`] install the chart themselves, so each needs a new cluster. No test can follow [`network_policies`].
 //!
 //! The environment must have kubectl and helm on the `PATH`, and may set:
 //! - `STATOR_PYTHON`: a Python with the packages of `tests/requirements.txt` (default: `python3`);
@@ -42,6 +42,7 @@ mod lost_namespace;
 mod machine;
 mod maintenance;
 mod namespace;
+mod network_policies;
 mod pacing;
 mod platforms;
 mod plugin;

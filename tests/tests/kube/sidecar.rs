@@ -24,7 +24,7 @@ fn image(object: &[&str], container: &str) -> String {
 }
 
 /// The spec of a pod that the restricted standard admits.
-fn restricted(container: &Value) -> Value {
+pub(crate) fn restricted(container: &Value) -> Value {
     let mut container = container.clone();
     container["securityContext"] = json!({
         "allowPrivilegeEscalation": false,

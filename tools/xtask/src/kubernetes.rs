@@ -16,13 +16,25 @@ const NEXT: &str = "next";
 /// The tag of the images of the last release.
 const RELEASED: &str = "released";
 /// The tests that other phases run, each on a new cluster.
-const ON_OTHER_CLUSTERS: &str = "test(/^(readme|upgrade|sdks)::/)";
+const ON_OTHER_CLUSTERS: &str = "test(/^(readme|upgrade|sdks|network_policies)::/)";
 /// The soak, and the test that runs nine storage nodes.
 const LONG_RUN: &str = "test(/^long_run::|::one_manifest_creates/)";
 /// The tests that need a kind cluster or a Docker engine.
 pub(crate) const TESTS: &str = "binary_id(stator-tests::kube) | binary_id(stator-tests::kind)";
 /// The Service in `tests/tests/kube/s3.yaml`.
 const S3_SERVICE: &str = "http://s3.stator-e2e-s3.svc:9000";
+
+/// The enforcer of NetworkPolicies.
+const KUBE_ROUTER: &str = "github.com/cloudnativelabs/kube-router/v2/cmd/kube-router";
+const KUBE_ROUTER_VERSION: &str = "v2.1.0";
+/// The programs that kube-router calls.
+pub(crate) const FILTERS: setup::Needed = setup::Needed {
+    what: "ipset and iptables",
+    package: "ipset iptables",
+    found: || {
+        ["ipset", "xtables-legacy-multi"].iter().all(|it| Path::new("/usr/sbin").join(it).exists())
+    },
+};
 
 /// How the end-to-end suite reaches its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -84,8 +96,8 @@ pub(crate) fn on_one_node(target: Target, python: &Path, reports: [&Path; 2]) ->
     with_images("readme", &["--one-node"], python, &[readme, others])
 }
 
-/// Upgrades the chart from the last release under writes. Then it runs each SDK in a pod.
-pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()> {
+/// Upgrades the chart from the last release under writes. Then it runs each SDK in a pod, and enforces the NetworkPolicies.
+pub(crate) fn as_shipped(python: &Path, reports: [&Path; 3]) -> Result<()> {
     test_build::build()?;
     let [.., commit] = upgrade::RELEASES;
     let release = upgrade::release_for_kubernetes(commit)?;
@@ -96,7 +108,21 @@ pub(crate) fn upgrade_and_sdks(python: &Path, reports: [&Path; 2]) -> Result<()>
     upgrade.env("STATOR_RELEASED_IMAGES", out);
     let mut sdks = suite("kube", "test(/^sdks::/)", reports[1])?;
     sdks.env("STATOR_SDKS", sdks::build_for_pods()?);
-    with_images("shipped", &[], python, &[upgrade, sdks])
+    let mut policies = suite("kube", "test(/^network_policies::/)", reports[2])?;
+    policies.env("STATOR_KUBE_ROUTER", kube_router()?);
+    with_images("shipped", &[], python, &[upgrade, sdks, policies])
+}
+
+fn kube_router() -> Result<PathBuf> {
+    setup::packages(&[FILTERS])?;
+    let folder = process::cached(&format!("kube-router-{KUBE_ROUTER_VERSION}"), |folder| {
+        let package = format!("{KUBE_ROUTER}@{KUBE_ROUTER_VERSION}");
+        let mut install = Command::new("go");
+        process::run(
+            install.args(["install", &package]).env("GOBIN", folder).env("CGO_ENABLED", "0"),
+        )
+    })?;
+    Ok(folder.join("kube-router"))
 }
 
 /// Runs the suites one after another on a new cluster called `name`. The cluster gets a backup store and all images.

@@ -197,8 +197,8 @@ pub(super) fn kubernetes_soak() -> Result<()> {
 pub(super) fn shipped() -> Result<()> {
     let python = python::environment(python::TESTS)?.join("python");
     let docker = kubernetes::test_docker(&python, &junit::file("docker"));
-    let reports = ["chart-upgrade", "sdk-pods"].map(junit::file);
-    let on_kind = kubernetes::upgrade_and_sdks(&python, reports.each_ref().map(AsRef::as_ref));
+    let reports = ["chart-upgrade", "sdk-pods", "network-policies"].map(junit::file);
+    let on_kind = kubernetes::as_shipped(&python, reports.each_ref().map(AsRef::as_ref));
     docker.and(on_kind)
 }
 

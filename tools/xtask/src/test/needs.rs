@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::junit;
 use super::phase::Phase::{self, *};
 use crate::process::{cargo, on_path, require, succeeds};
-use crate::{dax_clients, local_kubernetes, setup, tools, upgrade};
+use crate::{dax_clients, kubernetes, local_kubernetes, setup, tools, upgrade};
 
 /// The file among the reports that has a line for each omission.
 const LEFT_OUT: &str = "left-out.txt";
@@ -33,7 +33,10 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
         Tools => tools::check(),
         Setup | Kind | Kubernetes => vec![kind()],
         LocalKubernetes | KubernetesSoak => vec![root(), kind()],
-        Shipped => vec![root(), kind(), clients(), require(&["go"]), releases()],
+        Shipped => {
+            let filters = setup::check(&[kubernetes::FILTERS]);
+            vec![root(), kind(), clients(), require(&["go"]), filters, releases()]
+        }
         Remainder => tools::check().into_iter().chain([user_namespaces(), releases()]).collect(),
         Releases | Upgrade => vec![releases()],
         Soaks => vec![root(), clients(), releases()],
