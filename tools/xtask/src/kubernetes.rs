@@ -36,6 +36,10 @@ pub(crate) const FILTERS: setup::Needed = setup::Needed {
     },
 };
 
+/// The server and the client in the pods that test our kind clusters.
+pub(crate) const SOCAT: setup::Needed =
+    setup::Needed { what: "socat", package: "socat", found: || process::on_path("socat") };
+
 /// How the end-to-end suite reaches its cluster.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Target {
@@ -62,6 +66,7 @@ pub(crate) fn set_up() -> Result<()> {
 
 /// Runs the tests of our kind clusters themselves, and writes a JUnit report to `report`.
 pub(crate) fn test_clusters(report: &Path) -> Result<()> {
+    setup::packages(&[SOCAT])?;
     test_build::build()?;
     process::run(&mut suite("kind", "test(/^clusters::/)", report)?)
 }

@@ -32,7 +32,8 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
         DaxClients => vec![clients()],
         Tools => tools::check(),
         Setup | Kind | Kubernetes => vec![kind()],
-        LocalKubernetes | KubernetesSoak => vec![root(), kind()],
+        LocalKubernetes => vec![root(), kind(), setup::check(&[kubernetes::SOCAT])],
+        KubernetesSoak => vec![root(), kind()],
         Shipped => {
             let filters = setup::check(&[kubernetes::FILTERS]);
             vec![root(), kind(), clients(), require(&["go"]), filters, releases()]
