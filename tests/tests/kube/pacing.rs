@@ -62,6 +62,15 @@ fn a_planned_roll_fails_no_call_of_a_client_without_retries() {
     assert!(calls > 100 && failures.is_empty(), "{failures:?}");
 }
 
+/// Gives the operator the chart's default resync period, until the result is dropped. That of the suite causes six times the work.
+fn default_resync() -> Undo<'static> {
+    let undo = Undo::new(install_chart);
+    let mut helm = Command::new("helm");
+    helm.args(["upgrade", "stator"]).arg(chart()).args(["--namespace", OPERATOR_NAMESPACE]);
+    run(helm.args(["--reuse-values", "--set=operator.resyncSeconds=30", "--wait"]));
+    undo
+}
+
 /// A list of so many Tables like the example, with these further fields.
 fn tables(number: usize, fields: &Value) -> String {
     let example: Value = serde_yaml_ng::from_str(&example()).unwrap();
@@ -113,14 +122,11 @@ fn operator_calls() -> f64 {
 #[ignore = "cargo xtask test --long"]
 fn a_thousand_tables_at_rest_cause_less_than_one_call_a_second() {
     let _turn = turn();
-    let _restore = Undo::new(|| {
+    let _schemas = Undo::new(|| {
         run(&mut kubectl(&["delete", "flowschemas", "stator-leases", "stator-calls"]));
-        install_chart();
     });
     apply(&flow_schemas());
-    let mut helm = Command::new("helm");
-    helm.args(["upgrade", "stator"]).arg(chart()).args(["--namespace", OPERATOR_NAMESPACE]);
-    run(helm.args(["--reuse-values", "--set=operator.resyncSeconds=30", "--wait"]));
+    let _resync = default_resync();
     // In the installation's own cluster, because each further cluster adds its own calls.
     let mut list: Value = serde_json::from_str(&tables(1_000, &json!({}))).unwrap();
     for table in list["items"].as_array_mut().unwrap() {
@@ -176,6 +182,7 @@ fn time_until_ready(namespace: &str, name: &str) -> Duration {
 #[ignore = "cargo xtask test --long"]
 fn a_new_table_becomes_ready_beside_two_hundred_failing_ones() {
     let _turn = turn();
+    let _resync = default_resync();
     let namespace = Namespace::create("stator-e2e-failing", json!({}), &[]);
     let clusters = [("another cluster", NAMESPACE), ("its own cluster", namespace.0)];
     let alone = clusters.map(|(_, namespace)| time_until_ready(namespace, "alone"));
