@@ -47,7 +47,7 @@ async fn scan_for_ever(client: &Client, counts: &Counts) {
     }
 }
 
-/// Waits until the status reports the overload, and then until most admitted requests are answered. All of another table must be.
+/// Waits until the status reports the overload. Then checks that most admitted requests are answered, and all of another table.
 async fn observe(cluster: &NodeProcesses, counts: &Counts) {
     let (client, admin) = (cluster.client(0), cluster.admin(0));
     loop {
@@ -58,19 +58,13 @@ async fn observe(cluster: &NodeProcesses, counts: &Counts) {
         }
         sleep(PATIENCE / 4).await;
     }
-    // A machine that stalls for the clients' patience loses all waiting requests, so a round may be repeated.
-    loop {
-        let (answered, lost) = (counts.answered.load(Relaxed), counts.lost.load(Relaxed));
-        while counts.answered.load(Relaxed) < answered + 50 {
-            let put = json!({"TableName": "quiet", "Item": {"pk": {"S": format!("{counts:?}")}}});
-            let answer = client.call("PutItem", &put).await;
-            assert!(matches!(answer, Answer::Ok(_)), "{answer:?}");
-        }
-        if counts.lost.load(Relaxed) - lost < 50 {
-            return;
-        }
-        println!("{counts:?}, of which {lost} were lost before this round");
+    let (answered, lost) = (counts.answered.load(Relaxed), counts.lost.load(Relaxed));
+    while counts.answered.load(Relaxed) < answered + 50 {
+        let put = json!({"TableName": "quiet", "Item": {"pk": {"S": format!("{counts:?}")}}});
+        let answer = client.call("PutItem", &put).await;
+        assert!(matches!(answer, Answer::Ok(_)), "{answer:?}");
     }
+    assert!(counts.lost.load(Relaxed) - lost < 50, "{counts:?}, of which {lost} were lost before");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +88,7 @@ async fn goodput_survives_an_overload_and_returns() {
 
     tokio::select! {
         _ = join_all((0..CLIENTS).map(|_| scan_for_ever(&client, &counts))) => unreachable!(),
-        observed = timeout(START_LIMIT * 4, observe(&cluster, &counts)) => {
+        observed = timeout(START_LIMIT, observe(&cluster, &counts)) => {
             assert!(observed.is_ok(), "{counts:?}");
         }
     }
