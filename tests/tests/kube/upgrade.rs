@@ -31,7 +31,7 @@ async fn the_chart_of_the_last_release_is_upgraded_under_writes() {
     installation::install(&variable("STATOR_RELEASED_CHART"), Some("released"));
     installation::healthy();
     assert_eq!(tags(), ["released"; 4]);
-    let before = get(&["storagecluster/default"]);
+    let id = get(&["storagecluster/default"])["status"]["clusterId"].clone();
     let load = Load::start(6).await;
 
     installation::install_chart();
@@ -44,7 +44,7 @@ async fn the_chart_of_the_last_release_is_upgraded_under_writes() {
     load.judge_without_outage().await;
     assert_eq!(started(), rolled, "the pods were replaced again");
     let cluster = get(&["storagecluster/default"]);
-    assert_eq!(cluster["status"]["clusterId"], before["status"]["clusterId"]);
+    assert_eq!(cluster["status"]["clusterId"], id);
     assert_eq!(reason(&cluster, "SpreadRelaxed"), None);
-    assert_eq!(cluster["spec"]["podAntiAffinityType"], before["spec"]["podAntiAffinityType"]);
+    assert_eq!(cluster["spec"]["podAntiAffinityType"], "auto");
 }
