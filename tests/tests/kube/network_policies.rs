@@ -22,7 +22,7 @@ const GUEST: &str = "stator-e2e-guest";
 /// The namespace that the manual's example admits to the cache.
 const BILLING: &str = "billing";
 
-/// The namespace and the label of each kind of pod, and its ports.
+/// The pods to probe: namespace, label selector and ports.
 const SERVERS: [(&str, &str, &[u16]); 3] = [
     (NAMESPACE, "stator.dev/storage-cluster", &[7000, 7001, 7002, 8000, 9090]),
     (NAMESPACE, "stator.dev/dax-cluster", &[8111, 8112, 9091, 9111]),
@@ -35,7 +35,7 @@ const FOR_CLIENTS_OF_THE_CACHE: [u16; 2] = [8111, 9111];
 const SCRIPT: &str =
     r#"for to; do timeout 5 bash -c ": </dev/tcp/$to" 2>/dev/null && echo "${to#*/}"; done; true"#;
 
-/// Returns kube-router with the programs that it calls. Its iptables is the legacy one, as that of kube-proxy is.
+/// Returns an image with kube-router, ipset and iptables. Like kube-proxy, it uses the legacy backend of iptables.
 fn enforcer() -> Image {
     let program = |source: PathBuf, name: &str| Program { source, target: format!("/bin/{name}") };
     let router = std::env::var_os("STATOR_KUBE_ROUTER").unwrap();
@@ -150,7 +150,7 @@ fn enforced_policies_admit_only_those_whom_the_manual_names() {
     expect_open(GUEST, &[&FOR_EVERYBODY]);
     expect_open(NAMESPACE, &[&FOR_EVERYBODY, &FOR_CLIENTS_OF_THE_CACHE]);
 
-    // Established connections stay open, so every pod has to connect again.
+    // A policy does not affect established connections, so restart every pod.
     for (namespace, label, _) in SERVERS {
         run(&mut kubectl(&["delete", "pods", "--namespace", namespace, "--selector", label]));
     }

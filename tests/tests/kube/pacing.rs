@@ -62,7 +62,7 @@ fn a_planned_roll_fails_no_call_of_a_client_without_retries() {
     assert!(calls > 100 && failures.is_empty(), "{failures:?}");
 }
 
-/// Gives the operator the chart's default resync period, until the result is dropped. That of the suite causes six times the work.
+/// Gives the operator the chart's default resync period, until the result is dropped. The suite's period is six times shorter.
 fn default_resync() -> Undo<'static> {
     let undo = Undo::new(install_chart);
     let mut helm = Command::new("helm");
