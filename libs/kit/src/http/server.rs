@@ -34,6 +34,13 @@ use crate::tls::ReloadingServerConfig;
 /// How often the server looks for idle connections. The idle timeout is as exact as this.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The connections that the kernel holds until they are accepted. tokio asks for 128, and each client beyond that waits for a second.
+const BACKLOG: i32 = 4_096;
+
+/// The server yields after so many new connections. Clients that time out return with new ones, and accepting these as fast as they
+/// come would starve the established connections and the heartbeats. A connection in the backlog costs nothing.
+const ACCEPTS_IN_A_ROW: u32 = 8;
+
 /// Pause after a failed `accept`. The process is usually out of file descriptors then, and would retry in a busy loop until one is
 /// closed.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
@@ -241,15 +248,25 @@ where
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let idle_ticks = u32::try_from(options.idle_timeout.as_secs()).unwrap_or(u32::MAX);
         let connections_max = options.share.cap(options.connections_max);
+        if let Err(error) = SockRef::from(&listener).listen(BACKLOG) {
+            warn!(server = options.name, %error, "the backlog of the port could not be enlarged");
+        }
         info!(server = options.name, connections_max, address = ?listener.local_addr().ok(), "listening");
-        let mut waiting = None;
+        let (mut waiting, mut accepts) = (None, 0);
         loop {
+            if accepts == ACCEPTS_IN_A_ROW {
+                accepts = 0;
+                tokio::task::yield_now().await;
+            }
             tokio::select! {
                 biased;
                 () = token.cancelled() => break,
                 _ = sweeps.tick() => connections.sweep(idle_ticks),
                 accepted = self.accept(&listener, &mut waiting) => match accepted {
-                    Ok((stream, permit)) => self.start(stream, permit, door.clone(), tasks),
+                    Ok((stream, permit)) => {
+                        accepts += 1;
+                        self.start(stream, permit, door.clone(), tasks);
+                    }
                     Err(error) => self.accept_failed(&error).await,
                 },
             }

@@ -70,6 +70,30 @@ async fn a_connection_serves_many_requests() {
     tasks.shutdown(GRACE).await;
 }
 
+/// The kernel drops a connection attempt that finds the backlog full, and the client repeats it only after a second.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_burst_of_connections_fits_into_the_backlog_and_is_accepted_in_small_steps() {
+    let (listener, address) = listen().await;
+    let (tasks, options) = (TaskOwner::new("test"), ServerOptions::new("test"));
+    let metrics = options.metrics.clone();
+    serve(listener, options, echo, &tasks);
+    let mut first = TcpStream::connect(address).await.unwrap();
+    first.write_all(post("one").as_bytes()).await.unwrap();
+    read_until(&mut first, "one").await;
+    // These calls block the only thread, so the server accepts nothing meanwhile.
+    let connect = |_| std::net::TcpStream::connect_timeout(&address, GRACE).unwrap();
+    let clients = Vec::from_iter((0..200).map(connect));
+    let mut open = 1;
+    while open <= 200 {
+        tokio::task::yield_now().await;
+        let before = std::mem::replace(&mut open, metrics.open_connections());
+        assert!(open - before <= 16, "{} connections were accepted in a row", open - before);
+    }
+    drop(clients);
+    tasks.shutdown(GRACE).await;
+}
+
 #[tokio::test]
 async fn a_head_over_the_limit_is_answered_431() {
     let (listener, address) = listen().await;
