@@ -59,7 +59,7 @@ impl Limits {
         subject: &str,
         work: Pin<&mut impl Future<Output = Result<Response, Problem>>>,
     ) -> Result<Response, Problem> {
-        let request = Request { lane: 0, key: None, caller: id_of(subject) };
+        let request = Request { lane: 0, key: None, caller: id_of(subject), origin: None };
         let ticket = self.requests.admit(request, ADMISSION_TIMEOUT).await.map_err(|_| busy())?;
         let result = work.await;
         ticket.end(match result.as_ref().err().map(|problem| problem.status) {

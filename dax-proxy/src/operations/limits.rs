@@ -109,6 +109,7 @@ fn request_of(call: &Call, need: Need) -> Request {
         lane: id_of((need, call.operation.as_str(), table)),
         key: member("Key").filter(|_| matches!(need, Need::Write)).map(id_of),
         caller: id_of(caller),
+        origin: None,
     }
 }
 
@@ -125,7 +126,7 @@ impl Proxy {
     /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.
     #[boxed]
     pub(crate) async fn place_for_any(&self, kind: &str) -> Result<StoreTicket, ApiError> {
-        self.admit(Request { lane: id_of(kind), key: None, caller: 0 }).await
+        self.admit(Request { lane: id_of(kind), key: None, caller: 0, origin: None }).await
     }
 
     /// As [`Self::place`], for a request that a sidecar passes on without reading it.

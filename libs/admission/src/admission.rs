@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tokio::time::{Instant, timeout};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::lanes::{Accepted, Lanes, Phase};
 use crate::queue::Id;
@@ -89,7 +90,13 @@ impl Admission {
     /// # Cancel safety
     /// Dropping the future gives up the place in the queue, and means that the client has gone.
     pub async fn admit(&self, request: Request, wait_max: Duration) -> Result<Ticket, Refusal> {
-        let admitted = match self.arrive(request) {
+        let arrived = self.arrive(request);
+        if arrived.as_ref().is_ok_and(|ticket| ticket.accepted.samples_lag) {
+            let yielded = Instant::now();
+            yield_now().await;
+            self.0.state.lock().lanes.note_lag(yielded.elapsed(), Instant::now());
+        }
+        let admitted = match arrived {
             Ok(ticket) if !ticket.accepted.is_running => Box::pin(ticket.wait(wait_max)).await,
             decided => decided,
         };
@@ -97,6 +104,24 @@ impl Admission {
             self.0.metrics.refused.inc();
         }
         admitted
+    }
+
+    /// Whether there are so many refusals that they are delayed. Only then is [`Self::screen`] worth its call.
+    #[must_use]
+    pub fn is_flooded(&self) -> bool {
+        self.0.state.lock().lanes.is_flooded(Instant::now())
+    }
+
+    /// Returns at once if a request of `origin` is to be examined, and then passed to [`Self::admit`].
+    ///
+    /// # Errors
+    /// After a delay, if a request of the same origin has just found its lane full.
+    pub async fn screen(&self, origin: u64) -> Result<(), Refusal> {
+        let delay = self.0.state.lock().lanes.refuse_early(origin, Instant::now());
+        let Some(delay) = delay else { return Ok(()) };
+        self.0.metrics.refused.inc();
+        Box::pin(sleep(delay)).await;
+        Err(Refusal::Overloaded)
     }
 
     fn arrive(&self, request: Request) -> Result<Ticket, Refusal> {
@@ -156,7 +181,7 @@ impl Ticket {
             return Ok(self);
         }
         self.outcome = Outcome::TimedOut;
-        Err(if self.has_hot_key() { Refusal::HotKey } else { Refusal::Overloaded })
+        Err(Refusal::of_overload(self.has_hot_key()))
     }
 }
 

@@ -1,8 +1,9 @@
 //! Tells whether a lane is overloaded. Pure.
 //!
 //! A long queue alone is no overload, because clients that each wait for their answer slow down by themselves. The evidence is that
-//! requests are lost, or that there are too many for such clients. It counts only while answers take longer than they do without
-//! load. During a failover there are no such answers, and on a slow network all answers are equally slow.
+//! requests are lost, that there are too many for such clients, or that their number keeps growing. It counts only while answers take
+//! longer than they do without load. During a failover there are no such answers, and on a slow network all answers are equally slow.
+//! A saturated processor may give no answers either, so it counts like slow ones.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::Outcome;
 /// A lane with more requests is crowded. So many clients may each wait for a request without any refusal.
 pub(crate) const CROWD: usize = 256;
 /// A crowded lane is overloaded if its answers take half of this.
-const CROWD_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const CROWD_PATIENCE: Duration = Duration::from_secs(1);
 /// A client that leaves sooner has its own reasons, such as a hedged request.
 pub(crate) const PATIENCE_MIN: Duration = Duration::from_millis(200);
 /// No failover takes this long. A queue that is longer than the clients' timeout also gives no answers.
@@ -24,6 +25,13 @@ const EVIDENCE_SPAN_MIN: Duration = Duration::from_millis(250);
 /// Evidence that has proved nothing for this long is forgotten.
 const EVIDENCE_SPAN_MAX: Duration = Duration::from_secs(2);
 const EVIDENCE_COUNT_MIN: u32 = 4;
+
+/// A lane that grows for this long is overloaded. It is longer than a burst, and ends before clients with a timeout of a second give up.
+const GROWTH_SPAN: Duration = Duration::from_millis(600);
+/// Growth counts only while answers take this long.
+const GROWTH_LATENCY_MIN: Duration = Duration::from_millis(100);
+/// Growth has ended after this time without a new peak, or without an answer.
+const GROWTH_PAUSE: Duration = Duration::from_millis(250);
 
 /// The latencies of one lane, and the evidence of its overload.
 #[derive(Clone, Debug)]
@@ -37,6 +45,16 @@ pub(crate) struct Detector {
     /// The time of the last answer, or when the lane last ceased to be empty.
     answered_at: Instant,
     evidence: Option<Evidence>,
+    growth: Option<Growth>,
+}
+
+/// A rise in the number of a lane's requests.
+#[derive(Clone, Copy, Debug)]
+struct Growth {
+    since: Instant,
+    first: usize,
+    peak: usize,
+    peak_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +95,12 @@ impl Ended {
 
 impl Detector {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { recent: None, usual: None, unloaded: None, answered_at: now, evidence: None }
+        let (recent, usual, unloaded, evidence, growth) = Default::default();
+        Self { recent, usual, unloaded, answered_at: now, evidence, growth }
+    }
+
+    pub(crate) fn usual(&self) -> Duration {
+        self.usual.unwrap_or_default()
     }
 
     pub(crate) fn unloaded(&self) -> Duration {
@@ -110,10 +133,13 @@ impl Detector {
         &mut self,
         ended: &Ended,
         requests: usize,
+        is_saturated: bool,
         now: Instant,
     ) -> Option<Duration> {
         self.evidence.take_if(|evidence| now - evidence.since > EVIDENCE_SPAN_MAX);
-        let Some(patience) = self.as_evidence(ended, requests, now) else {
+        let lost_to_saturation = ended.lost_after(now).filter(|_| is_saturated);
+        let Some(patience) = lost_to_saturation.or_else(|| self.as_evidence(ended, requests, now))
+        else {
             if let (Some(evidence), Outcome::Answered) = (&mut self.evidence, ended.outcome) {
                 evidence.unaffected = evidence.unaffected.saturating_add(1);
             }
@@ -130,17 +156,41 @@ impl Detector {
         self.evidence.take_if(is_proof).map(|evidence| evidence.patience)
     }
 
+    /// Notes an arrival at a lane with `requests`, in a crowded service. Returns whether the lane's growth proves overload.
+    pub(crate) fn keeps_growing(
+        &mut self,
+        requests: usize,
+        is_saturated: bool,
+        now: Instant,
+    ) -> bool {
+        self.growth.take_if(|growth| now - growth.peak_at > GROWTH_PAUSE);
+        let is_slow = self.queues_for(GROWTH_LATENCY_MIN) && self.silent_for(now) <= GROWTH_PAUSE;
+        if !is_slow && !is_saturated {
+            return false;
+        }
+        let new = Growth { since: now, first: requests, peak: requests, peak_at: now };
+        let growth = self.growth.get_or_insert(new);
+        if requests <= growth.peak {
+            return false;
+        }
+        (growth.peak, growth.peak_at) = (requests, now);
+        // Clients that each wait for their answer also move between lanes, but not by so much.
+        now - growth.since >= GROWTH_SPAN && requests * 2 >= growth.first * 3
+    }
+
+    /// Whether recent answers have taken `time`, and clearly longer than without load.
+    fn queues_for(&self, time: Duration) -> bool {
+        self.recent.is_some_and(|recent| recent >= time.max(self.unloaded() * 3 / 2))
+    }
+
     /// Returns the patience of the request's client, if the request points to overload.
     fn as_evidence(&self, ended: &Ended, requests: usize, now: Instant) -> Option<Duration> {
-        let queues_for = |time: Duration| {
-            self.recent.is_some_and(|recent| recent >= time.max(self.unloaded() * 3 / 2))
-        };
         if let Some(age) = ended.lost_after(now) {
             let is_jammed = ended.outcome == Outcome::Abandoned && self.silent_for(now) >= SILENCE;
-            return (queues_for(age / 4) || is_jammed).then_some(age);
+            return (self.queues_for(age / 4) || is_jammed).then_some(age);
         }
         let is_crowded = ended.outcome == Outcome::Answered && requests >= CROWD;
-        (is_crowded && queues_for(CROWD_PATIENCE / 2)).then_some(CROWD_PATIENCE)
+        (is_crowded && self.queues_for(CROWD_PATIENCE / 2)).then_some(CROWD_PATIENCE)
     }
 }
 

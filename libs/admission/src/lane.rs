@@ -5,25 +5,49 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::Outcome;
-use crate::detector::{CROWD, Detector, Ended, Start, average};
+use crate::detector::{CROWD, CROWD_PATIENCE, Detector, Ended, Start, average};
 use crate::queue::{Id, Queue};
 use crate::window::Window;
 
 /// The running time that the window aims at. It is long enough to fill the batches of a log, and far below the usual timeouts.
 const TARGET: Duration = Duration::from_millis(100);
-/// How long a request of a crowded lane may wait. Each one holds a connection meanwhile.
+/// How long a request may wait in a crowded service. Each one holds a connection meanwhile.
 const CROWDED_WAIT: Duration = Duration::from_millis(100);
-/// Refusals begin with the requests that arrive this long after the window has taken effect. So a burst has none.
+/// The longest delay of a refusal, which leaves a margin to a timeout of one second. Less patient clients get a shorter one.
+const HELD_MAX: Duration = Duration::from_millis(650);
+/// Refusals begin this long after the window has taken effect, so a burst has none. Growth and saturation get no grace.
 const GRACE: Duration = Duration::from_millis(500);
 /// The overload has ended when no request has waited too long for this time.
 const CALM: Duration = Duration::from_secs(5);
 /// The assumed patience grows by a second in this many seconds, because the impatient clients may have gone.
 const PATIENCE_GROWS_IN: u32 = 16;
 
+/// The state of all lanes together.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    /// The requests that run or wait, except the held ones.
+    pub(crate) requests: usize,
+    pub(crate) lanes: usize,
+    /// Whether the budget allows a refusal without a delay.
+    pub(crate) may_refuse: bool,
+    /// Whether the runtime has a long run queue.
+    pub(crate) is_saturated: bool,
+}
+
 /// What becomes of a waiting request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verdict {
     Starts(Start),
+    IsRefused,
+}
+
+/// What becomes of a new request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Arrival {
+    Starts(Start),
+    Waits,
+    /// It is refused after this time, unless the lane runs out of other work.
+    IsHeld(Duration),
     IsRefused,
 }
 
@@ -47,13 +71,48 @@ struct Overload {
     window: Window,
     /// The first start under the window. Before it, the requests that were running have to end.
     limited_since: Option<Instant>,
-    /// When a request has last waited too long.
+    refusals: Refusals,
+    /// When a request has last waited too long, or would have.
     late_at: Instant,
     /// A request was refused or lost, so its client will retry.
     expects_retries: bool,
 }
 
+/// Which requests an overloaded lane refuses. The phases follow in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Refusals {
+    /// None, because the window has not taken effect.
+    None,
+    /// Those that arrive from this time on, when they have waited too long.
+    Late(Instant),
+    /// Also those that would wait too long, at their arrival.
+    AtOnce,
+}
+
+impl Load {
+    pub(crate) fn is_crowded(self) -> bool {
+        self.requests > CROWD
+    }
+
+    /// Whether a lane with so many requests is among the causes of a crowd: it has at least half of the mean.
+    fn is_crowded_by(self, requests: usize) -> bool {
+        self.is_crowded() && requests * 2 * self.lanes >= self.requests
+    }
+}
+
 impl Overload {
+    fn new(patience: Duration, refusals: Refusals, now: Instant) -> Self {
+        Self {
+            patience,
+            patience_seen_at: now,
+            window: Window::new(),
+            limited_since: None,
+            refusals,
+            late_at: now,
+            expects_retries: false,
+        }
+    }
+
     fn patience(&self, now: Instant) -> Duration {
         self.patience + (now - self.patience_seen_at) / PATIENCE_GROWS_IN
     }
@@ -61,6 +120,32 @@ impl Overload {
     /// Requests that are slow by themselves get a longer target, or the window would close on them.
     fn target(&self, unloaded: Duration, now: Instant) -> Duration {
         TARGET.max(unloaded * 2).min(self.patience(now) / 2)
+    }
+
+    fn wait_max(&self, detector: &Detector, load: Load, now: Instant) -> Duration {
+        let spare = (self.patience(now) - self.target(detector.unloaded(), now)) / 2;
+        if load.is_crowded() { spare.min(CROWDED_WAIT) } else { spare }
+    }
+
+    fn held_max(&self, now: Instant) -> Duration {
+        HELD_MAX.min(self.patience(now) * 2 / 3)
+    }
+
+    /// Notes that a request waits too long, and returns whether it is refused.
+    fn refuses(&mut self, arrived: Instant, detector: &Detector, now: Instant) -> bool {
+        let is_refused = match self.refusals {
+            Refusals::None => false,
+            // Without answers the lane may be waiting for a failover, after which it can serve everything.
+            Refusals::Late(from) => {
+                arrived >= from && detector.silent_for(now) < self.patience(now)
+            }
+            Refusals::AtOnce => true,
+        };
+        self.late_at = now;
+        if is_refused {
+            (self.refusals, self.expects_retries) = (Refusals::AtOnce, true);
+        }
+        is_refused
     }
 }
 
@@ -81,6 +166,11 @@ impl Lane {
         self.running + self.queue.len()
     }
 
+    /// Returns the number of requests whose refusal is delayed.
+    pub(crate) fn held(&self) -> usize {
+        self.queue.held()
+    }
+
     /// Whether the overload outlasts an empty lane. Clients that back off return in waves, and an unlimited lane would lose each wave.
     pub(crate) fn expects_retries(&self, now: Instant) -> bool {
         self.overload.as_ref().is_some_and(|it| it.expects_retries && now - it.late_at <= CALM)
@@ -92,32 +182,56 @@ impl Lane {
         self
     }
 
-    /// Starts a new request, or else queues it.
-    pub(crate) fn arrive(&mut self, id: Id, caller: u64, now: Instant) -> Option<Start> {
-        if self.queue.len() == 0 && self.has_room() {
-            return Some(self.start(now));
+    /// Starts, queues or refuses a new request.
+    pub(crate) fn arrive(&mut self, id: Id, caller: u64, load: Load, now: Instant) -> Arrival {
+        let requests = self.requests();
+        if self.overload.is_none()
+            && load.is_crowded_by(requests)
+            && self.detector.keeps_growing(requests, load.is_saturated, now)
+        {
+            self.overload = Some(Overload::new(CROWD_PATIENCE, Refusals::AtOnce, now));
         }
-        self.queue.push(id, caller, now);
-        None
+        if self.queue.len() == 0 && self.has_room() {
+            return Arrival::Starts(self.start(now));
+        }
+        match (self.refuses_at_once(caller, load, now), &self.overload) {
+            (true, _) if load.may_refuse => Arrival::IsRefused,
+            (true, Some(overload)) => {
+                self.queue.hold(id, now);
+                Arrival::IsHeld(overload.held_max(now))
+            }
+            _ => {
+                self.queue.push(id, caller, now);
+                Arrival::Waits
+            }
+        }
+    }
+
+    /// Refuses a new request that would use up half of its wait. The other half is the margin of this estimate.
+    fn refuses_at_once(&mut self, caller: u64, load: Load, now: Instant) -> bool {
+        let overload = self.overload.as_mut().filter(|it| it.refusals == Refusals::AtOnce);
+        let (Some(overload), ahead @ 1..) = (overload, self.queue.ahead_of(caller)) else {
+            return false;
+        };
+        let excess = self.running_max.map_or_else(|| overload.window.excess(self.running), |_| 0.0);
+        let rounds = (ahead as f64 + excess) / self.running.max(1) as f64;
+        self.detector.usual().mul_f64(rounds) > overload.wait_max(&self.detector, load, now) / 2
+            && overload.refuses(now, &self.detector, now)
     }
 
     /// Takes a running or waiting request out of the lane, and learns from it.
-    pub(crate) fn end(&mut self, id: Id, ended: &Ended, now: Instant) {
+    pub(crate) fn end(&mut self, id: Id, ended: &Ended, load: Load, now: Instant) {
         match ended.start {
             Some(_) => self.running -= 1,
             None => self.queue.remove(id),
         }
         self.detector.measure(ended, now);
         let requests = self.requests();
+        let saturates = load.is_saturated && load.is_crowded_by(requests);
         let Some(overload) = &mut self.overload else {
-            self.overload = self.detector.judge(ended, requests, now).map(|patience| Overload {
-                patience,
-                patience_seen_at: now,
-                window: Window::new(),
-                limited_since: None,
-                late_at: now,
-                expects_retries: false,
-            });
+            let patience = self.detector.judge(ended, requests, saturates, now);
+            let refusals = if saturates { Refusals::AtOnce } else { Refusals::None };
+            self.overload = patience.map(|patience| Overload::new(patience, refusals, now));
             return;
         };
         let lost_after = ended.lost_after(now);
@@ -125,6 +239,9 @@ impl Lane {
             overload.patience = average(Some(overload.patience(now)), age, 4);
             overload.patience_seen_at = now;
             overload.expects_retries = true;
+            if saturates {
+                overload.refusals = Refusals::AtOnce;
+            }
         }
         if let (Some(start), Some(limited_since)) = (ended.start, overload.limited_since)
             && start.at >= limited_since
@@ -138,8 +255,8 @@ impl Lane {
     }
 
     /// Removes a waiting request that starts or is refused now. Call it until it returns `None`.
-    pub(crate) fn next(&mut self, now: Instant) -> Option<(Id, Verdict)> {
-        if let Some(id) = self.next_refused(now) {
+    pub(crate) fn next(&mut self, load: Load, now: Instant) -> Option<(Id, Verdict)> {
+        if let Some(id) = self.next_refused(load, now) {
             return Some((id, Verdict::IsRefused));
         }
         self.overload.take_if(|overload| now - overload.late_at > CALM);
@@ -150,23 +267,20 @@ impl Lane {
         Some((id, Verdict::Starts(self.start(now))))
     }
 
-    /// Sets requests aside that have waited too long, until it finds one to refuse.
-    fn next_refused(&mut self, now: Instant) -> Option<Id> {
-        let is_crowded = self.requests() > CROWD;
+    /// Sets aside or holds the requests that have waited too long, until it finds one to refuse.
+    fn next_refused(&mut self, load: Load, now: Instant) -> Option<Id> {
         let overload = self.overload.as_mut()?;
-        let patience = overload.patience(now);
-        let spare = (patience - overload.target(self.detector.unloaded(), now)) / 2;
-        let limit = if is_crowded { spare.min(CROWDED_WAIT) } else { spare };
-        // Without answers the lane may be waiting for a failover, after which it can serve everything.
-        let is_moving = self.detector.silent_for(now) < patience;
+        if let Some(id) = self.queue.pop_held(overload.held_max(now), now) {
+            return Some(id);
+        }
+        let wait_max = overload.wait_max(&self.detector, load, now);
         loop {
-            let (id, arrived) = self.queue.pop_late(limit, now)?;
-            overload.late_at = now;
-            if is_moving && overload.limited_since.is_some_and(|since| arrived >= since + GRACE) {
-                overload.expects_retries = true;
-                return Some(id);
+            let (id, arrived) = self.queue.pop_late(wait_max, now)?;
+            match overload.refuses(arrived, &self.detector, now) {
+                true if load.may_refuse => return Some(id),
+                true => self.queue.hold(id, arrived),
+                false => self.queue.set_aside(id, arrived),
             }
-            self.queue.set_aside(id, arrived);
         }
     }
 
@@ -181,6 +295,9 @@ impl Lane {
     fn start(&mut self, now: Instant) -> Start {
         if let Some(overload) = &mut self.overload {
             overload.limited_since.get_or_insert(now);
+            if overload.refusals == Refusals::None {
+                overload.refusals = Refusals::Late(now + GRACE);
+            }
         }
         let has_predecessors = std::mem::take(&mut self.has_predecessors);
         self.running += 1;

@@ -4,18 +4,22 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::budget::RefusalBudget;
 use crate::detector::{Ended, Start};
-use crate::lane::{Lane, Verdict};
+use crate::early::EarlyRefusals;
+use crate::lag::Lag;
+use crate::lane::{Arrival, Lane, Load, Verdict};
 use crate::queue::Id;
 use crate::{Limits, Outcome, Refusal, Request};
 
 /// A key is hot if it has this many requests, and at least one in this many of its lane.
 const HOT: usize = 8;
-/// A lane may hold this many places for each one that is free.
-const HELD_FOR_EACH_FREE: usize = 16;
+/// A lane may take this many places for each one that is free.
+const TAKEN_FOR_EACH_FREE: usize = 16;
 
 /// The lane that the service has named, and the key if the lane is that of a hot key.
 type LaneId = (u64, Option<u64>);
@@ -31,6 +35,11 @@ pub(crate) struct Lanes {
     paused: BTreeMap<LaneId, Lane>,
     /// The number of requests for each lane and key, outside the lanes of hot keys. It has no zeros.
     keys: BTreeMap<(u64, u64), usize>,
+    /// The sum of [`Lane::held`].
+    held: usize,
+    budget: RefusalBudget,
+    early: EarlyRefusals,
+    lag: Lag,
 }
 
 #[derive(Debug)]
@@ -56,15 +65,17 @@ pub(crate) struct Accepted {
     pub(crate) id: Id,
     pub(crate) is_running: bool,
     pub(crate) has_hot_key: bool,
+    /// Whether it must yield once, and pass the delay to [`Lanes::note_lag`].
+    pub(crate) samples_lag: bool,
 }
 
 impl Lanes {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (requests, lanes, paused, keys) = Default::default();
-        Self { limits, next_id: 0, requests, lanes, paused, keys }
+        let (requests, lanes, paused, keys, budget, early, lag) = Default::default();
+        Self { limits, next_id: 0, requests, lanes, paused, keys, held: 0, budget, early, lag }
     }
 
-    /// Starts or queues a request. `decided` gets the waiting requests whose phase changes, which may include this one.
+    /// Starts, queues or refuses a request. `decided` gets the waiting requests whose phase changes, which may include this one.
     pub(crate) fn arrive(
         &mut self,
         request: Request,
@@ -73,11 +84,11 @@ impl Lanes {
     ) -> Result<Accepted, Refusal> {
         let lane_id = self.lane_for(request);
         let free = self.limits.requests_max.saturating_sub(self.requests.len());
-        let held = self.lanes.get(&lane_id).map_or(0, Lane::requests);
-        if held >= free.saturating_mul(HELD_FOR_EACH_FREE) {
+        let taken = self.lanes.get(&lane_id).map_or(0, Lane::requests);
+        if taken >= free.saturating_mul(TAKEN_FOR_EACH_FREE) {
             return Err(Refusal::Full);
         }
-        if held == 0 {
+        if taken == 0 {
             let paused = self.paused.remove(&lane_id).filter(|lane| lane.expects_retries(now));
             let lane = match (paused, self.lanes.get(&(request.lane, None))) {
                 (Some(paused), _) => paused.resumed(now),
@@ -88,18 +99,45 @@ impl Lanes {
         }
         let (id, has_hot_key) = (self.next_id, lane_id.1.is_some());
         self.next_id += 1;
+        let arrive = |lane: &mut Lane, load| lane.arrive(id, request.caller, load, now);
+        let start = match self.with_lane(lane_id, now, arrive) {
+            Arrival::Starts(start) => Some(start),
+            Arrival::Waits => None,
+            Arrival::IsHeld(delay) => {
+                if let Some(origin) = request.origin {
+                    self.early.note_held(origin, delay, now);
+                }
+                None
+            }
+            Arrival::IsRefused => {
+                self.budget.spend(now);
+                return Err(Refusal::of_overload(has_hot_key));
+            }
+        };
         let key = request.key.filter(|_| !has_hot_key).map(|key| (request.lane, key));
         if let Some(key) = key {
             *self.keys.entry(key).or_default() += 1;
         }
-        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
-        let start = lane.arrive(id, request.caller, now);
         let phase = start.map_or(Phase::Waiting, Phase::Running);
         self.requests.insert(id, Record { lane: lane_id, key, arrived: now, phase });
         if start.is_none() {
             self.advance(lane_id, now, decided);
         }
-        Ok(Accepted { id, is_running: start.is_some(), has_hot_key })
+        let samples_lag = self.load(now).is_crowded() && self.lag.begin_sample(now);
+        Ok(Accepted { id, is_running: start.is_some(), has_hot_key, samples_lag })
+    }
+
+    pub(crate) fn note_lag(&mut self, delay: Duration, now: Instant) {
+        self.lag.note(delay, now);
+    }
+
+    pub(crate) fn is_flooded(&self, now: Instant) -> bool {
+        !self.budget.allows(now)
+    }
+
+    /// Returns the delay of the refusal, if a request of `origin` is refused without being examined.
+    pub(crate) fn refuse_early(&mut self, origin: u64, now: Instant) -> Option<Duration> {
+        self.early.take(origin, now).inspect(|_| self.budget.spend(now))
     }
 
     pub(crate) fn phase(&self, id: Id) -> Phase {
@@ -122,13 +160,38 @@ impl Lanes {
             Phase::Refused => return,
         };
         let ended = Ended { outcome, arrived, start };
-        self.lanes.get_mut(&lane).expect("a lane with requests exists").end(id, &ended, now);
+        self.with_lane(lane, now, |lane, load| lane.end(id, &ended, load, now));
         self.advance(lane, now, decided);
     }
 
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
-        self.requests.is_empty() && self.lanes.is_empty() && self.keys.is_empty()
+        self.requests.is_empty() && self.lanes.is_empty() && self.keys.is_empty() && self.held == 0
+    }
+
+    fn load(&self, now: Instant) -> Load {
+        Load {
+            // A request that is ending has left `requests` before it leaves its lane.
+            requests: self.requests.len().saturating_sub(self.held),
+            lanes: self.lanes.len(),
+            may_refuse: self.budget.allows(now),
+            is_saturated: self.lag.is_saturated(now),
+        }
+    }
+
+    /// Calls `change` with a lane that has requests, and keeps the count of the held ones.
+    fn with_lane<T>(
+        &mut self,
+        id: LaneId,
+        now: Instant,
+        change: impl FnOnce(&mut Lane, Load) -> T,
+    ) -> T {
+        let load = self.load(now);
+        let lane = self.lanes.get_mut(&id).expect("a lane with requests exists");
+        self.held -= lane.held();
+        let result = change(lane, load);
+        self.held += lane.held();
+        result
     }
 
     fn lane_for(&self, request: Request) -> LaneId {
@@ -143,16 +206,21 @@ impl Lanes {
 
     /// Starts and refuses what is due in a lane, and removes the lane if it is empty then.
     fn advance(&mut self, lane_id: LaneId, now: Instant, mut decided: impl FnMut(Id)) {
-        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
-        while let Some((id, verdict)) = lane.next(now) {
+        while let Some((id, verdict)) =
+            self.with_lane(lane_id, now, |lane, load| lane.next(load, now))
+        {
             self.requests.get_mut(&id).expect("a waiting request exists").phase = match verdict {
                 Verdict::Starts(start) => Phase::Running(start),
-                Verdict::IsRefused => Phase::Refused,
+                Verdict::IsRefused => {
+                    self.budget.spend(now);
+                    Phase::Refused
+                }
             };
             decided(id);
         }
-        if lane.requests() == 0
-            && let Some(lane) = self.lanes.remove(&lane_id).filter(|it| it.expects_retries(now))
+        if let Entry::Occupied(lane) = self.lanes.entry(lane_id)
+            && lane.get().requests() == 0
+            && let Some(lane) = Some(lane.remove()).filter(|it| it.expects_retries(now))
         {
             self.paused.retain(|_, lane| lane.expects_retries(now));
             self.paused.insert(lane_id, lane);

@@ -2,18 +2,22 @@
 //!
 //! Requests that compete with each other form a *lane*, such as the writes of one table. A lane is unlimited until it shows
 //! overload. Then only a *window* of its requests runs, and the others wait in a queue that is fair between callers. A request that
-//! has waited too long is refused. It has not started, so a refusal never follows an effect.
+//! would wait too long is refused. It has not started, so a refusal never follows an effect.
 //!
 //! The rules are pure, and take the time as a parameter:
 //!
 //! - `lanes` gives each request its lane, and a hot key a lane of its own.
 //! - `lane` starts and refuses requests, with its `queue` and its `window`.
-//! - `detector` tells overload from a burst, a failover or a slow network.
+//! - `budget` says when refusals themselves cost too much, and are delayed. `early` then makes most of them cheaper.
+//! - `detector` tells overload from a burst, a failover or a slow network, with the help of `lag`.
 //!
 //! [`Admission`] adds the lock, the clock and the waiting. [`Pacer`] shares the runtime's threads between lanes.
 
 mod admission;
+mod budget;
 mod detector;
+mod early;
+mod lag;
 mod lane;
 mod lanes;
 mod pacer;
@@ -45,6 +49,8 @@ pub struct Request {
     pub key: Option<u64>,
     /// Who sends it. The callers of a lane take turns.
     pub caller: u64,
+    /// What the service knows of it before verifying and parsing it, if the service calls [`Admission::screen`].
+    pub origin: Option<u64>,
 }
 
 /// Why a request has not started.
@@ -56,6 +62,12 @@ pub enum Refusal {
     HotKey,
     /// [`Limits::requests_max`] is reached.
     Full,
+}
+
+impl Refusal {
+    fn of_overload(has_hot_key: bool) -> Self {
+        if has_hot_key { Self::HotKey } else { Self::Overloaded }
+    }
 }
 
 /// How a request has ended.

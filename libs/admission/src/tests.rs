@@ -20,7 +20,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
 const DEADLINE: Duration = Duration::from_secs(5);
 const UNLIMITED: Limits = Limits { requests_max: usize::MAX, running_max: None };
-const PLAIN: Request = Request { lane: 1, key: None, caller: 1 };
+const PLAIN: Request = Request { lane: 1, key: None, caller: 1, origin: None };
 
 struct Service {
     nodes: Vec<Admission>,
@@ -39,6 +39,12 @@ struct Seen {
     /// The times of the answers, in seconds.
     answers: Vec<f64>,
     refusals: Vec<Refusal>,
+    /// The refusals that have followed a wait.
+    late_refusals: usize,
+    /// The attempts that have ended in a timeout.
+    lost: usize,
+    /// The attempts that were not refused early.
+    examined: usize,
 }
 
 impl Seen {
@@ -95,17 +101,26 @@ impl Service {
     /// Makes one attempt, and returns whether it was answered.
     async fn attempt(&self, client: Client, number: usize, seen: &Mutex<Seen>) -> bool {
         let call = async {
-            let ticket =
-                self.nodes[number % self.nodes.len()].admit(client.request, DEADLINE).await?;
+            let node = &self.nodes[number % self.nodes.len()];
+            if let Some(origin) = client.request.origin.filter(|_| node.is_flooded()) {
+                node.screen(origin).await?;
+            }
+            seen.lock().examined += 1;
+            let ticket = node.admit(client.request, DEADLINE).await?;
             let is_answered = timeout(DEADLINE, self.work(client.is_costly)).await.is_ok();
             ticket.end(if is_answered { Outcome::Answered } else { Outcome::TimedOut });
             Ok(is_answered)
         };
+        let sent = Instant::now();
         let result = timeout(client.timeout, call).await.unwrap_or(Ok(false));
+        let mut seen = seen.lock();
         match result {
-            Ok(true) => seen.lock().answers.push(self.began.elapsed().as_secs_f64()),
-            Ok(false) => {}
-            Err(refusal) => seen.lock().refusals.push(refusal),
+            Ok(true) => seen.answers.push(self.began.elapsed().as_secs_f64()),
+            Ok(false) => seen.lost += 1,
+            Err(refusal) => {
+                seen.refusals.push(refusal);
+                seen.late_refusals += usize::from(!sent.elapsed().is_zero());
+            }
         }
         result == Ok(true)
     }
@@ -172,6 +187,66 @@ async fn goodput_stays_near_the_capacity_and_returns() {
     }
 }
 
+/// Offers twice the capacity of `servers` to eight lanes, as a table's writes spread over its replica groups. Returns what they see.
+async fn flood(servers: usize, cost_millis: u32) -> Vec<Seen> {
+    let service = Arc::new(Service::new(1, servers, cost_millis));
+    let capacity = servers as f64 / service.cost.as_secs_f64();
+    let rates = [(0.0..1.0, capacity / 16.0), (1.0..6.0, capacity / 4.0)];
+    let client = |lane| Client { request: Request { lane, ..PLAIN }, ..IMPATIENT };
+    let quiet_rates = [(0.0..5.0, 10.0)];
+    let (lanes, quiet) = tokio::join!(
+        join_all((0..8).map(|lane| service.open_loop(client(lane), &rates))),
+        service.open_loop(client(8), &quiet_rates),
+    );
+    let goodput: f64 = lanes.iter().map(|seen| seen.rate(1.0..6.0)).sum();
+    assert!(goodput >= 0.9 * capacity, "{goodput} of {capacity}");
+    assert_eq!(quiet.refusals, []);
+    assert!(service.nodes.iter().all(Admission::is_empty));
+    lanes
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_small_requests_is_refused_before_any_client_gives_up() {
+    assert!(flood(10, 10).await.iter().all(|seen| seen.lost == 0 && !seen.refusals.is_empty()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_are_immediate_while_they_are_few() {
+    let service = Arc::new(Service::new(1, 2, 10));
+    let Seen { refusals, late_refusals, .. } =
+        service.open_loop(IMPATIENT, &[(0.0..12.0, 300.0)]).await;
+    assert!(late_refusals * 10 < refusals.len(), "{late_refusals} of {}", refusals.len());
+}
+
+/// With immediate refusals, these clients would send 40,000 requests a second.
+#[tokio::test(start_paused = true)]
+async fn clients_that_retry_at_once_are_slowed_down() {
+    let service = Service::new(1, 10, 10);
+    let seen = service.closed_loop(IMPATIENT, 2_000, 0.0..8.0).await;
+    assert!(seen.refusals.len() < 8 * 3_000, "{}", seen.refusals.len());
+    assert!(seen.rate(5.0..8.0) >= 900.0, "{}", seen.rate(5.0..8.0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn most_of_a_flood_is_refused_early_and_nothing_of_another_origin() {
+    let service = Arc::new(Service::new(1, 5, 10));
+    let from =
+        |id| Client { request: Request { caller: id, origin: Some(id), ..PLAIN }, ..IMPATIENT };
+    let (loud, quiet) = tokio::join!(
+        service.open_loop(from(1), &[(0.0..8.0, 1_000.0), (8.0..12.0, 250.0)]),
+        service.open_loop(from(2), &[(4.0..8.0, 20.0)]),
+    );
+    let examined_in_vain = loud.examined - loud.answers.len();
+    assert!(
+        examined_in_vain * 3 < loud.refusals.len(),
+        "{examined_in_vain} of {}",
+        loud.refusals.len()
+    );
+    assert!(loud.rate(4.0..8.0) >= 450.0, "{}", loud.rate(4.0..8.0));
+    assert!(loud.rate(10.0..12.0) >= 245.0, "{}", loud.rate(10.0..12.0));
+    assert_eq!((quiet.refusals, quiet.answers.len()), (vec![], 80));
+}
+
 /// Clients with a fixed backoff return in waves, and the lane is empty between two of them.
 #[tokio::test(start_paused = true)]
 async fn a_pause_between_waves_of_retries_does_not_end_the_overload() {
@@ -220,6 +295,12 @@ async fn clients_that_wait_for_their_answers_are_not_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_steady_crowd_with_quick_answers_is_not_refused() {
+    let service = Service::new(1, 20, 10);
+    assert_eq!(service.closed_loop(PATIENT, 600, 0.0..3.0).await.refusals, []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_application_that_stops_gets_no_other_refused() {
     let service = Service::new(1, 1, 13);
     let stopping = timeout(SECOND * 5, service.closed_loop(PATIENT, 100, 0.0..20.0));
@@ -244,6 +325,19 @@ async fn a_failover_is_not_refused() {
         assert!(seen.answers.len() >= 1_900, "{}", seen.answers.len());
         assert_eq!(service().closed_loop(client, 256, 0.0..6.0).await.refusals, []);
     }
+}
+
+/// A node that spends all its time on new connections gives no answers, as in a failover. Their clients would return for ever.
+#[tokio::test(start_paused = true)]
+async fn a_saturated_node_refuses_although_it_has_no_answers() {
+    let service = Arc::new(Service { stall: 0.0..2.5, ..Service::new(1, 5, 10) });
+    let saturate = async {
+        while Instant::now() < service.at(2.0) {
+            tokio::time::advance(MILLI * 60).await;
+        }
+    };
+    let (seen, ()) = tokio::join!(service.open_loop(IMPATIENT, &[(0.0..2.0, 500.0)]), saturate);
+    assert!(!seen.refusals.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -26,6 +26,11 @@ impl Window {
         (running + 1) as f64 <= self.size
     }
 
+    /// Returns how many of `running` requests are beyond the window. They have started before it was this small.
+    pub(crate) fn excess(&self, running: usize) -> f64 {
+        (running as f64 - self.size).max(0.0)
+    }
+
     /// Notes that a request has run for `latency`. The window grows only while requests wait for it, or it would grow without end.
     pub(crate) fn adjust(&mut self, latency: Duration, target: Duration, has_waiters: bool) {
         self.is_opening &= latency <= target;

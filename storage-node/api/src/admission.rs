@@ -6,7 +6,7 @@
 use stator_access::Identity;
 use stator_catalog::Table;
 use stator_model::error::ApiError;
-use stator_throughput::admission::Admitted;
+use stator_throughput::admission::{Admitted, Caller};
 pub(super) use stator_throughput::admission::{Kind, Scope};
 
 use super::call::Call;
@@ -25,11 +25,12 @@ impl<'a> Call<'a> {
     where
         'a: 't,
     {
-        let caller = match &self.requester.identity {
+        let name = match &self.requester.identity {
             Identity::Unverified => "",
             Identity::Administrator(principal) => principal.name(),
             Identity::Issued(key) => key.caller.arn(),
         };
+        let caller = Caller { name, origin: self.origin };
         let admitted = self.database.throughput.admission.admit(table, kind, scope, caller).await?;
         self.deadline += admitted.waited();
         Ok(admitted)

@@ -19,6 +19,7 @@ use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::operations::Authorized;
 use stator_scaling::Account;
+use stator_throughput::admission::Origin;
 use tokio::time::Instant;
 
 use super::guard::Guard;
@@ -58,6 +59,8 @@ pub(super) struct Call<'a> {
     /// The host that the caller has named.
     pub(super) host: Option<&'a str>,
     pub(super) memory: &'a Reservation,
+    /// Only while the node is flooded: see [`crate::origin`].
+    pub(super) origin: Option<Origin>,
 }
 
 impl<'a> Gate<'a> {
@@ -76,11 +79,26 @@ impl<'a> Gate<'a> {
         let at_millis = unix_millis(now);
         let (region, account_id) = (database.cluster.region(), database.cluster.account_id());
         Self {
-            call: Call { database, guard, requester, body, at_millis, deadline, host, memory },
+            call: Call {
+                database,
+                guard,
+                requester,
+                body,
+                at_millis,
+                deadline,
+                host,
+                memory,
+                origin: None,
+            },
             authorizer: Authorizer { requester, region, account_id, now },
             checks: Mutex::default(),
             is_first_try,
         }
+    }
+
+    pub(super) fn with_origin(mut self, origin: Option<Origin>) -> Self {
+        self.call.origin = origin;
+        self
     }
 
     pub(super) fn into_checks(self) -> Checks {

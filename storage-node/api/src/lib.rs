@@ -14,6 +14,7 @@ mod guard;
 mod item_collection;
 mod memory;
 mod metrics;
+mod origin;
 mod page;
 mod partiql;
 mod read_source;

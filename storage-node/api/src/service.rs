@@ -309,6 +309,7 @@ impl Api {
     ) -> Result<Bytes, ApiError> {
         let ApiCall { operation, body } = call;
         let guard = &*self.guard;
+        let origin = super::origin::screen(guard, operation, parts, &body).await?;
         let caller = guard
             .authenticate(Service::DynamoDb, parts, &body)
             .await
@@ -320,7 +321,8 @@ impl Api {
         let mut is_first_try = true;
         let answer = loop {
             let gate =
-                Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try);
+                Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try)
+                    .with_origin(origin);
             let pending = self.pending_write(operation, parts, requester, &body);
             let result = dispatch(operation, &gate, &self.port).await;
             if let Some(pending) = pending {

@@ -18,7 +18,7 @@ use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource as _;
 use stator_model::error::ApiError;
-use stator_throughput::admission::{Kind, Scope};
+use stator_throughput::admission::{Caller, Kind, Scope};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -84,7 +84,7 @@ impl History {
             let admitted = server
                 .throughput
                 .admission
-                .admit(&put.table, Kind::Write, Scope::Item(&put.key), "")
+                .admit(&put.table, Kind::Write, Scope::Item(&put.key), Caller::default())
                 .await?;
             let work = pin!(async {
                 let busy = processor.lock().await;

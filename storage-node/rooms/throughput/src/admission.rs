@@ -68,6 +68,19 @@ pub enum Scope<'a> {
     Item(&'a PrimaryKey),
 }
 
+/// Who sends a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Caller<'a> {
+    /// The verified identity.
+    pub name: &'a str,
+    /// Only while the node is flooded.
+    pub origin: Option<Origin>,
+}
+
+/// What a request shows before it is verified and parsed: its claimed access key, its operation and its table.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin(u64);
+
 /// The lanes of this node, and what has gone badly in them.
 pub struct NodeAdmission {
     cluster: Arc<Cluster>,
@@ -95,6 +108,13 @@ struct Watch<'a> {
     times: StageTimes,
     has_hot_key: bool,
     end: Result<Outcome, Refusal>,
+}
+
+impl Origin {
+    /// Returns the origin of a request. An unsigned one has no `key_id`.
+    pub fn of(key_id: Option<&str>, operation: &str, table: &Table) -> Self {
+        Self(id_of((key_id, operation, table.storage_id().0)))
+    }
 }
 
 impl NodeAdmission {
@@ -137,7 +157,31 @@ impl NodeAdmission {
         Arc::clone(self.pacers.write().entry(lane).or_insert_with(new))
     }
 
-    /// Waits until a client's request on `table` may start. `caller` is the verified sender.
+    /// Whether the node refuses so many requests that it should [screen](Self::screen) them.
+    pub fn is_flooded(&self) -> bool {
+        self.admission.is_flooded()
+    }
+
+    /// Returns at once if a request is worth verifying and parsing.
+    ///
+    /// # Errors
+    /// ThrottlingException, after a delay.
+    pub async fn screen(&self, table: &Table, kind: Kind, origin: Origin) -> Result<(), ApiError> {
+        self.admission.screen(origin.0).await.map_err(|refusal| {
+            // The examined requests tell the finding where the time goes.
+            let times = StageTimes::default();
+            self.troubles.lock().note(&table.row.name, BadOutcome::Refused, &times, Instant::now());
+            self.refuse(table, kind, refusal)
+        })
+    }
+
+    fn refuse(&self, table: &Table, kind: Kind, refusal: Refusal) -> ApiError {
+        let error = throttled(table, kind.usage(), refusal);
+        self.cluster.metrics.throttled(table, "", kind.usage(), &error);
+        error
+    }
+
+    /// Waits until a client's request on `table` may start.
     ///
     /// # Errors
     /// ThrottlingException, with its reason.
@@ -146,7 +190,7 @@ impl NodeAdmission {
         table: &'a Table,
         kind: Kind,
         scope: Scope<'_>,
-        caller: &str,
+        caller: Caller<'_>,
     ) -> Result<Admitted<'a>, ApiError> {
         let (hash, key) = match scope {
             Scope::Table => (None, None),
@@ -159,7 +203,8 @@ impl NodeAdmission {
         let partition =
             hash.and_then(|hash| holders_of(&table.row.partitions, (hash, hash)).first());
         let lane = id_of((table.storage_id().0, kind, partition.map(|it| it.group_id.0)));
-        let request = Request { lane, key, caller: id_of(caller) };
+        let origin = caller.origin.map(|origin| origin.0);
+        let request = Request { lane, key, caller: id_of(caller.name), origin };
         let mut watch = Watch::begin(self, table, kind);
         match self.admission.admit(request, REQUEST_TIMEOUT).await {
             Ok(ticket) => {
@@ -168,9 +213,7 @@ impl NodeAdmission {
             }
             Err(refusal) => {
                 (watch.has_hot_key, watch.end) = (refusal == Refusal::HotKey, Err(refusal));
-                let error = throttled(table, kind.usage(), refusal);
-                self.cluster.metrics.throttled(table, "", kind.usage(), &error);
-                Err(error)
+                Err(self.refuse(table, kind, refusal))
             }
         }
     }
