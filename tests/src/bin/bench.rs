@@ -36,6 +36,10 @@ mod network;
 mod overload;
 #[path = "bench/page.rs"]
 mod page;
+#[path = "bench/pool.rs"]
+mod pool;
+#[path = "bench/processors.rs"]
+mod processors;
 #[path = "bench/reads.rs"]
 mod reads;
 #[path = "bench/scale.rs"]
@@ -63,6 +67,10 @@ use stator_tests::node_processes::root_key;
 use tokio::runtime::Runtime;
 
 use servers::{Endpoint, REDIS, Servers};
+
+/// With the allocator of libc, the clients of the workloads spend a third of their time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const VALUE_BYTES: usize = 1024;
 /// The most connections of a row. Each uses keys of its own, so that writers wait for the disk and not for each other.
@@ -238,6 +246,8 @@ fn main() -> Result<()> {
         return runtime.block_on(workloads::run(&options));
     }
     if let Some(clients) = options.overload {
+        // With several threads, new arrivals would wait in the runtime's shared queue while the retries run.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         return runtime.block_on(overload::run(&options, clients));
     }
     if options.contention {

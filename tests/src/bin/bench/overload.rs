@@ -10,15 +10,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _, unix_millis};
 use stator_kit::rng::{OsRandom, RandomSource as _};
-use stator_tests::client::{Answer, Client, get};
+use stator_tests::client::{Answer, get};
 use stator_workloads::{Application, Failure, Outcome, Pending, Request, Settings, Workload};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::pool::{Pool, Requests};
+use crate::processors::Processors;
 use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
 use crate::{Options, machine, median};
 
@@ -33,7 +34,8 @@ const SERIES: &str = "shared-series";
 
 /// The nodes, and what the clients of one workload have seen there.
 struct Load {
-    nodes: Vec<Client>,
+    requests: Requests,
+    nodes: Vec<Pool>,
     idle: Mutex<VecDeque<stator_workloads::Client>>,
     attempts: AtomicU64,
     /// The requests with a definite answer in time. A failed condition and a conflict count, and throttling does not.
@@ -53,6 +55,7 @@ pub(crate) async fn run(options: &Options, clients: usize) -> Result<()> {
     ensure!(!workloads.is_empty(), "no workload's name contains a text of --only");
     ensure!(clients >= CLOSED_LOOP, "--overload needs at least {CLOSED_LOOP} clients");
     stator_kit::descriptors::raise_limit();
+    let processors = Processors::choose()?;
     println!(
         "| workload | capacity, requests/s | attempts, to the capacity | refusals/s | goodput, to the capacity \
          | seconds until recovery | quiet reads, to alone | leader changes |"
@@ -61,7 +64,7 @@ pub(crate) async fn run(options: &Options, clients: usize) -> Result<()> {
     for workload in workloads {
         let folder = tempfile::tempdir().context("no temporary folder")?;
         let servers = Servers::none(&options.bin_dir, folder.path())?;
-        let nodes = servers.nodes(THREE, 3, &[], None).await?;
+        let nodes = processors.start(servers.nodes(THREE, 3, &[], None)).await?;
         let figures = measure(&nodes, workload, clients, options.seconds).await?;
         println!("| {} | {figures} |", workload.name());
     }
@@ -130,7 +133,8 @@ async fn leader_changes(nodes: &[Endpoint]) -> Result<u64> {
 impl Load {
     async fn create(nodes: &[Endpoint], workload: Workload, clients: usize) -> Result<Arc<Self>> {
         let load = Self {
-            nodes: nodes.iter().map(Endpoint::client).collect(),
+            requests: Requests::new(),
+            nodes: nodes.iter().map(|node| Pool::new(node.address)).collect(),
             idle: Mutex::default(),
             attempts: AtomicU64::new(0),
             answers: AtomicU64::new(0),
@@ -151,12 +155,12 @@ impl Load {
         Ok(Arc::new(load))
     }
 
-    /// Takes one action with the client that has been idle the longest.
-    async fn act(&self) -> Result<()> {
-        let Some(mut client) = lock(&self.idle).pop_front() else {
-            self.failed(Instant::now());
-            return Ok(());
-        };
+    /// Returns the client that has been idle the longest.
+    fn idle_client(&self) -> Option<stator_workloads::Client> {
+        lock(&self.idle).pop_front()
+    }
+
+    async fn act(&self, mut client: stator_workloads::Client) -> Result<()> {
         let acted = client.step(self).await;
         lock(&self.idle).push_back(client);
         match acted {
@@ -171,7 +175,7 @@ impl Load {
         let client = async |_| {
             while goes_on(actions.load(Relaxed)) {
                 actions.fetch_add(1, Relaxed);
-                self.act().await?;
+                self.act(self.idle_client().context("too few clients")?).await?;
             }
             anyhow::Ok(())
         };
@@ -192,8 +196,13 @@ impl Load {
             if began.elapsed() < due {
                 sleep_until(began + due).await;
             }
-            let load = Arc::clone(self);
-            tasks.spawn(async move { load.act().await });
+            match self.idle_client() {
+                Some(client) => {
+                    let load = Arc::clone(self);
+                    tasks.spawn(async move { load.act(client).await });
+                }
+                None => self.failed(began + due),
+            }
             while let Some(ended) = tasks.try_join_next() {
                 ended??;
             }
@@ -208,18 +217,18 @@ impl Load {
 
     async fn send(&self, request: &Request) -> Outcome {
         let (arrival, mut body) = (Instant::now(), request.body().to_string());
-        let own_table = body.split('"').find(|text| text.starts_with("series-")).map(str::to_owned);
-        if let Some(own_table) = &own_table {
-            body = body.replace(own_table, SERIES);
+        let own_table = body.split_once("\"series-").and_then(|(_, rest)| rest.split_once('"'));
+        if let Some((number, _)) = own_table {
+            body = body.replace(&format!("series-{number}"), SERIES);
         }
-        let body = Bytes::from(body);
+        let request = self.requests.signed(request.operation(), &body).expect("a valid request");
         for attempt in 0..ATTEMPTS {
             if attempt > 0 {
                 sleep(OsRandom.jitter(BACKOFF * attempt)).await;
             }
             let number = usize::try_from(self.attempts.fetch_add(1, Relaxed)).unwrap_or(0);
             let node = &self.nodes[number % self.nodes.len()];
-            let sent = timeout(PATIENCE, node.send_bytes(request.operation(), body.clone())).await;
+            let sent = timeout(PATIENCE, node.send(&request)).await;
             let Ok(Ok((status @ ..500, answer))) = sent else { continue };
             let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
             let code = answer["__type"].as_str().and_then(|name| name.rsplit('#').next());
