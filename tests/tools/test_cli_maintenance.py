@@ -77,7 +77,8 @@ def test_a_stream_is_trimmed_only_with_consent_and_after_its_readers_are_named(t
         assert records(1) == 1
         assert "These readers may lose records" in stator("trim-stream", table, "--keep=0s", "--dry-run").out
         assert "add --yes to delete" in stator("trim-stream", table, "--keep=0s", code=1).err
-        assert "removed 0 B" in stator("trim-stream", table, "--keep=1h", "--yes").out
+        nothing = stator("trim-stream", table, "--keep=1h", "--yes").out
+        assert "removed 0 B of records; no record is that old, so try a shorter --keep" in nothing
         assert records(10) == 3
         assert "removed 29" in stator("trim-stream", table, "--keep=0s", "--yes").out
         assert records(10) == 0

@@ -43,9 +43,12 @@ pub(crate) async fn run(
             break;
         }
     }
-    let removed = size(removed_bytes);
-    print(&format!("removed {removed} of records; the disk space returns after a compaction\n"))
-        .await?;
+    let outlook = match removed_bytes {
+        0 if keep > 0 => "no record is that old, so try a shorter --keep",
+        0 => "the stream is empty",
+        _ => "the disk space returns after a compaction",
+    };
+    print(&format!("removed {} of records; {outlook}\n", size(removed_bytes))).await?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -48,7 +48,11 @@ pub(super) fn of_disk(
         Some(_) => "raise spec.volume.size of the StorageCluster",
         None => "enlarge the volume",
     };
-    Some(severity.finding(what, format!("{freeing}, or {enlarging}")).with(action))
+    let mut remedy = format!("{freeing}, or {enlarging}");
+    if !node.paused_groups.is_empty() {
+        remedy += ". Paused replicas keep their size, so the other nodes show what you have freed";
+    }
+    Some(severity.finding(what, remedy).with(action))
 }
 
 /// Whether each data group in which the full `node` votes goes on without it.
@@ -76,7 +80,8 @@ fn remedy_for(used: &SpaceUse, Commands { stator, .. }: &Commands) -> Option<(Ac
             let flags = if used.is_deleted { "--deleted --keep 0s" } else { "--keep 1h" };
             let action = Action::TrimStream { table: table.to_owned(), deleted: used.is_deleted };
             let command = format!("{stator} trim-stream {word} {flags}");
-            return Some((action, format!("give up old stream records with `{command}`")));
+            let newer = if used.is_deleted { "" } else { " or a shorter age" };
+            return Some((action, format!("give up old stream records with `{command}`{newer}")));
         }
         SpaceKind::Items | SpaceKind::Indexes if used.is_deleted => format!(
             "let the last backup of {table} finish, or give that table up with `{stator} backup-store abandon-last-backup {word}`"
@@ -142,6 +147,15 @@ mod tests {
         );
         assert!(found.remedy.contains("trim-stream orders --deleted --keep 0s"), "{found:?}");
         assert_eq!(found.action, Action::TrimStream { table: "orders".to_owned(), deleted: true });
+    }
+
+    #[test]
+    fn the_remedy_allows_for_a_young_stream_and_for_stale_sizes() {
+        let space = json!({"uses": [{"kind": "Stream", "table": "events", "sizeBytes": 1}]});
+        let n3 = json!({"disk": {"isShort": true}, "space": space, "pausedGroups": [1]});
+        let remedy = finding(n3, [true, true]).unwrap().remedy;
+        assert!(remedy.contains("events --keep 1h` or a shorter age, or enlarge"), "{remedy}");
+        assert!(remedy.ends_with("the other nodes show what you have freed"), "{remedy}");
     }
 
     #[test]

@@ -151,8 +151,27 @@ fn remedy_without_leader(
         remedy += ". If those volumes are lost, start their nodes with empty ones, and ask again";
         (Action::Start { nodes: away }, remedy)
     } else {
-        (Action::Wait, remedy_during_election(cluster, leaderless))
+        remedy_beside_full_node(cluster)
+            .unwrap_or_else(|| (Action::Wait, remedy_during_election(cluster, leaderless)))
     }
+}
+
+/// Returns the remedy for groups whose majority needs a voter with a full disk. That voter may be unable to catch up.
+fn remedy_beside_full_node(cluster: &ClusterStatus) -> Option<(Action, String)> {
+    let out = missing_majority(cluster, |node| {
+        is_away(node) || node.disk.as_ref().is_some_and(|disk| disk.is_short)
+    });
+    let (away, full): (Vec<_>, Vec<_>) = out.into_iter().partition(|node| is_away(node));
+    let (away, full) = (names(away), names(full));
+    if away.is_empty() || full.is_empty() {
+        return None;
+    }
+    let remedy = format!(
+        "the majority needs {}, whose disk is full: bring back {} with its volume, or enlarge the full volume",
+        full.join(" and "),
+        away.join(" or ")
+    );
+    Some((Action::Start { nodes: away }, remedy))
 }
 
 /// Returns the remedy for groups that have their majority. It names the voters with slow disks, because every vote waits for a sync.
@@ -179,6 +198,29 @@ fn remedy_during_election(cluster: &ClusterStatus, leaderless: &[&GroupStatus]) 
 mod tests {
     use super::*;
     use crate::VoterStatus;
+
+    #[test]
+    fn a_full_node_beside_an_absent_one_is_not_blamed_on_the_network() {
+        let remedy = |state| {
+            let mut cluster: ClusterStatus = serde_json::from_value(serde_json::json!({
+                "nodes": [{"name": "a"}, {"name": "b"}, {"name": "c", "disk": {"isShort": true}}],
+                "groups": [{"groupId": 1, "voters": [{"name": "a"}, {"name": "b"}, {"name": "c"}]}],
+            }))
+            .unwrap();
+            for (node, state) in
+                cluster.nodes.iter_mut().zip([state, NodeState::Ready, NodeState::Ready])
+            {
+                node.state = state;
+            }
+            of_groups(&cluster, &Commands::default()).remove(0).remedy
+        };
+        let absent = remedy(NodeState::Unreachable);
+        assert!(
+            absent.starts_with("the majority needs c, whose disk is full: bring back a "),
+            "{absent}"
+        );
+        assert!(remedy(NodeState::Ready).starts_with("an election takes"));
+    }
 
     #[test]
     fn an_election_names_the_slow_disks_of_its_voters() {
