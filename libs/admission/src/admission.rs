@@ -115,7 +115,7 @@ impl Admission {
     /// Returns at once if a request of `origin` is to be examined, and then passed to [`Self::admit`].
     ///
     /// # Errors
-    /// After a delay, if a request of the same origin has just found its lane full.
+    /// [`Refusal::Overloaded`] if the lane has just held a request of the same origin. This refusal is delayed as well.
     pub async fn screen(&self, origin: u64) -> Result<(), Refusal> {
         let delay = self.0.state.lock().lanes.refuse_early(origin, Instant::now());
         let Some(delay) = delay else { return Ok(()) };

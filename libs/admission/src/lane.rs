@@ -83,9 +83,9 @@ struct Overload {
 enum Refusals {
     /// None, because the window has not taken effect.
     None,
-    /// Those that arrive from this time on, when they have waited too long.
+    /// Requests that have waited too long, unless they arrived before this time.
     Late(Instant),
-    /// Also those that would wait too long, at their arrival.
+    /// Requests that have waited too long, and new ones that would.
     AtOnce,
 }
 

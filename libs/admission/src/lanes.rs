@@ -218,9 +218,8 @@ impl Lanes {
             };
             decided(id);
         }
-        if let Entry::Occupied(lane) = self.lanes.entry(lane_id)
-            && lane.get().requests() == 0
-            && let Some(lane) = Some(lane.remove()).filter(|it| it.expects_retries(now))
+        if self.lanes.get(&lane_id).is_some_and(|lane| lane.requests() == 0)
+            && let Some(lane) = self.lanes.remove(&lane_id).filter(|it| it.expects_retries(now))
         {
             self.paused.retain(|_, lane| lane.expects_retries(now));
             self.paused.insert(lane_id, lane);
