@@ -16,6 +16,10 @@ fn is_away(node: &NodeStatus) -> bool {
         || matches!(node.cause, Some(NodeCause::Damaged | NodeCause::OtherCluster))
 }
 
+fn has_full_disk(node: &NodeStatus) -> bool {
+    node.disk.as_ref().is_some_and(|disk| disk.is_short)
+}
+
 /// Whether a node runs without the data that it had, and can only get it back from a majority.
 fn has_lost_data(node: &NodeStatus) -> bool {
     node.state == NodeState::NotVoting
@@ -70,6 +74,7 @@ pub(super) fn of_groups(cluster: &ClusterStatus, commands: &Commands) -> Vec<Fin
         is_away(node)
             || node.cause == Some(NodeCause::Starting)
             || !node.paused_groups.is_empty()
+            || has_full_disk(node)
             || node.scrub.as_ref().is_some_and(|scrub| scrub.damage.is_some())
     };
     let explained: BTreeSet<String> =
@@ -158,9 +163,7 @@ fn remedy_without_leader(
 
 /// Returns the remedy for groups whose majority needs a voter with a full disk. That voter may be unable to catch up.
 fn remedy_beside_full_node(cluster: &ClusterStatus) -> Option<(Action, String)> {
-    let out = missing_majority(cluster, |node| {
-        is_away(node) || node.disk.as_ref().is_some_and(|disk| disk.is_short)
-    });
+    let out = missing_majority(cluster, |node| is_away(node) || has_full_disk(node));
     let (away, full): (Vec<_>, Vec<_>) = out.into_iter().partition(|node| is_away(node));
     let (away, full) = (names(away), names(full));
     if away.is_empty() || full.is_empty() {
@@ -220,6 +223,20 @@ mod tests {
             "{absent}"
         );
         assert!(remedy(NodeState::Ready).starts_with("an election takes"));
+    }
+
+    #[test]
+    fn a_full_node_is_not_called_slow() {
+        let findings = |is_short| {
+            let mut cluster: ClusterStatus = serde_json::from_value(serde_json::json!({
+                "nodes": [{"name": "a", "disk": {"isShort": is_short}}],
+                "groups": [{"groupId": 1, "leader": "b", "voters": [{"name": "a"}]}],
+            }))
+            .unwrap();
+            cluster.nodes[0].state = NodeState::Ready;
+            of_groups(&cluster, &Commands::default()).len()
+        };
+        assert_eq!((findings(false), findings(true)), (1, 0));
     }
 
     #[test]

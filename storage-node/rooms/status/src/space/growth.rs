@@ -16,6 +16,10 @@ pub(super) struct Growth(VecDeque<(Instant, u64)>);
 impl Growth {
     pub(super) fn note(&mut self, now: Instant, size_bytes: u64) {
         self.0.retain(|(at, _)| now - *at < WINDOW);
+        // Only a large deletion frees a third of the space. The growth before it says nothing about the time after it.
+        if self.0.iter().any(|(_, earlier_bytes)| size_bytes < earlier_bytes - earlier_bytes / 3) {
+            self.0.clear();
+        }
         self.0.push_back((now, size_bytes));
     }
 
@@ -51,5 +55,12 @@ mod tests {
         assert_eq!(rate(300, |minute| 5_000 + 100 * (minute % 17)), None, "compactions");
         assert_eq!(rate(300, |minute| 100 * minute.min(200)), None, "the retention is reached");
         assert_eq!(rate(20, |minute| 5_000 - minute), None);
+    }
+
+    #[test]
+    fn the_growth_before_a_large_deletion_does_not_count() {
+        let size_at = |minute| if minute < 15 { 1_000 * minute } else { 5_000 + 10 * minute };
+        assert_eq!(rate(16, size_at), None);
+        assert_eq!(rate(25, size_at), Some(600));
     }
 }
