@@ -14,6 +14,8 @@ mod arrivals;
 mod backup;
 #[path = "bench/dax.rs"]
 mod cache;
+#[path = "bench/cache_costs.rs"]
+mod cache_costs;
 #[path = "bench/comparison.rs"]
 mod comparison;
 #[path = "bench/contention.rs"]
@@ -104,9 +106,12 @@ pub(crate) struct Options {
     /// table meanwhile.
     #[arg(long, conflicts_with = "scale")]
     delete: Option<u64>,
-    /// Instead of all rows, measures the hits, misses and memory of the cache.
+    /// Instead of all rows, measures the latency of the cache's hits and misses, and its memory when it is full.
     #[arg(long)]
     dax: bool,
+    /// Instead of all rows, measures the processor time and memory of the cache beside Redis.
+    #[arg(long)]
+    redis: bool,
     /// Instead of all rows, measures the cost of ten policies and encryption.
     #[arg(long)]
     access: bool,
@@ -252,6 +257,9 @@ fn main() -> Result<()> {
     }
     if options.contention {
         return runtime.block_on(contention::run(&options));
+    }
+    if options.redis {
+        return cache_costs::run(&runtime, &options);
     }
     if options.dax {
         let measured = (options.rounds, options.seconds);

@@ -1,4 +1,4 @@
-//! The native DAX protocol, as far as GetItem needs it (docs/internals/dax-protocol.md, "Requests").
+//! The native DAX protocol, as far as reads need it (docs/internals/dax-protocol.md, "Requests").
 
 use bytes::Bytes;
 use minicbor::data::Type;
@@ -13,6 +13,12 @@ const HOST: &str = "dax.amazonaws.com";
 const SERVICE: u8 = 1;
 const AUTHORIZE_CONNECTION: i64 = 1_489_122_155;
 const GET_ITEM: i64 = 263_244_906;
+const QUERY: i64 = -931_250_863;
+const BATCH_GET_ITEM: i64 = -697_851_100;
+/// The nodes of an expression's tree.
+const EQUAL: u8 = 0;
+const VALUE: u8 = 17;
+const PATH: u8 = 18;
 
 type Encoded = Result<(), minicbor::encode::Error<std::convert::Infallible>>;
 
@@ -35,17 +41,59 @@ pub fn opening(key: &Key, region: &str) -> Bytes {
 /// An eventually consistent GetItem from a table whose partition and sort key are strings.
 #[must_use]
 pub fn get(table: &str, partition_key: &str, sort_key: &str) -> Bytes {
-    let mut key = Encoder::new(Vec::new());
-    // Writing to a vector cannot fail.
-    key.str(partition_key).ok();
-    let key = [&key.into_writer()[..], sort_key.as_bytes()].concat();
+    get_attributes(table, (partition_key, sort_key), &[])
+}
+
+/// As [`get`], with a projection of `attributes` unless there are none.
+#[must_use]
+pub fn get_attributes(table: &str, key: (&str, &str), attributes: &[&str]) -> Bytes {
+    let projection = encoded(|encoder| {
+        encoder.array(2)?.u8(1)?.array(attributes.len() as u64)?;
+        attributes.iter().try_for_each(|name| encoder.array(2)?.u8(PATH)?.str(name).map(drop))
+    });
     encoded(|encoder| {
         encoder.u8(SERVICE)?.i64(GET_ITEM)?;
-        encoder.bytes(table.as_bytes())?.bytes(&key)?;
-        // ReturnConsumedCapacity is NONE, as the client for Python says in every request.
-        encoder.begin_map()?.u8(3)?.u8(0)?.end()?;
-        Ok(())
+        encoder.bytes(table.as_bytes())?.bytes(&key_bytes(key))?;
+        options(encoder, (!attributes.is_empty()).then_some(&projection))
     })
+}
+
+/// An eventually consistent BatchGetItem from one table.
+#[must_use]
+pub fn batch_get(table: &str, keys: &[(&str, &str)]) -> Bytes {
+    encoded(|encoder| {
+        encoder.u8(SERVICE)?.i64(BATCH_GET_ITEM)?;
+        encoder.map(1)?.str(table)?.array(3)?.bool(false)?.null()?.array(keys.len() as u64)?;
+        keys.iter().try_for_each(|key| encoder.bytes(&key_bytes(*key)).map(drop))?;
+        options(encoder, None)
+    })
+}
+
+/// An eventually consistent Query of the items whose string attribute `name` is `value`.
+#[must_use]
+pub fn query(table: &str, name: &str, value: &str) -> Bytes {
+    let condition = encoded(|encoder| {
+        encoder.array(3)?.u8(1)?.array(3)?.u8(EQUAL)?;
+        encoder.array(2)?.u8(PATH)?.str(name)?.array(2)?.u8(VALUE)?.u8(0)?;
+        encoder.array(1)?.str(value).map(drop)
+    });
+    encoded(|encoder| {
+        encoder.u8(SERVICE)?.i64(QUERY)?.bytes(table.as_bytes())?.bytes(&condition)?;
+        options(encoder, None)
+    })
+}
+
+fn key_bytes((partition_key, sort_key): (&str, &str)) -> Vec<u8> {
+    [&encoded(|encoder| encoder.str(partition_key).map(drop)), sort_key.as_bytes()].concat()
+}
+
+fn options(encoder: &mut Encoder<Vec<u8>>, projection: Option<&Bytes>) -> Encoded {
+    encoder.begin_map()?;
+    if let Some(projection) = projection {
+        encoder.u8(0)?.bytes(projection)?;
+    }
+    // ReturnConsumedCapacity is NONE, as the client for Python says in every request.
+    encoder.u8(3)?.u8(0)?.end().map(drop)
 }
 
 fn encoded(write: impl FnOnce(&mut Encoder<Vec<u8>>) -> Encoded) -> Bytes {
@@ -71,6 +119,20 @@ pub fn parse(buffer: &[u8]) -> Option<Parsed> {
     }
     let length = decoder.position();
     (length <= buffer.len()).then_some(Parsed { length, success })
+}
+
+/// As [`parse`], for BatchGetItem. Its result is an array, and the consumed capacity follows.
+#[must_use]
+pub fn parse_batch(buffer: &[u8]) -> Option<Parsed> {
+    let first = parse(buffer)?;
+    if buffer.first() != Some(&0x80) {
+        return Some(first);
+    }
+    // No table has unprocessed keys.
+    let success = buffer.get(..first.length)?.ends_with(&[0xa0]);
+    let mut decoder = Decoder::new(buffer.get(first.length..)?);
+    decoder.skip().ok()?;
+    Some(Parsed { length: first.length + decoder.position(), success })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! RESP, as far as Redis `GET` and `SET` need it.
+//! RESP, as far as Redis `GET`, `MGET` and `SET` need it.
 
 use bytes::Bytes;
 
@@ -7,20 +7,26 @@ use super::Parsed;
 /// Returns the serialised command `SET key value`.
 #[must_use]
 pub fn set(key: &str, value: &[u8]) -> Bytes {
-    let mut request =
-        format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), value.len()).into_bytes();
-    request.extend_from_slice(value);
-    request.extend_from_slice(b"\r\n");
-    request.into()
+    command(&[b"SET", key.as_bytes(), value])
 }
 
 /// Returns the serialised command `GET key`.
 #[must_use]
 pub fn get(key: &str) -> Bytes {
-    format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len()).into()
+    command(&[b"GET", key.as_bytes()])
 }
 
-/// Knows simple strings, errors, integers and bulk strings. An error or a missing value is no success.
+/// Returns a serialised command: its name, and then its arguments.
+#[must_use]
+pub fn command(words: &[&[u8]]) -> Bytes {
+    let mut request = format!("*{}\r\n", words.len()).into_bytes();
+    for word in words {
+        request.extend([format!("${}\r\n", word.len()).as_bytes(), word, b"\r\n"].concat());
+    }
+    request.into()
+}
+
+/// Knows simple strings, errors, integers, bulk strings and arrays. An error or a missing value is no success.
 #[must_use]
 pub fn parse(buffer: &[u8]) -> Option<Parsed> {
     let line = buffer.windows(2).position(|pair| pair == b"\r\n")?;
@@ -33,6 +39,13 @@ pub fn parse(buffer: &[u8]) -> Option<Parsed> {
             };
             let length = line + 2 + size + 2;
             (buffer.len() >= length).then_some(Parsed { length, success: true })
+        }
+        b'*' => {
+            let count: usize = std::str::from_utf8(head).ok()?.parse().ok()?;
+            (0..count).try_fold(Parsed { length: line + 2, success: true }, |all, _| {
+                let Parsed { length, success } = parse(buffer.get(all.length..)?)?;
+                Some(Parsed { length: all.length + length, success: all.success && success })
+            })
         }
         kind => Some(Parsed { length: line + 2, success: *kind != b'-' }),
     }
@@ -54,6 +67,8 @@ mod tests {
         check(b"$3\r\nabc\r\n+", Some((9, true)));
         check(b"$3\r\nabc\r", None);
         check(b"$3", None);
+        check(b"*2\r\n$1\r\na\r\n$-1\r\n", Some((16, false)));
+        check(b"*2\r\n$1\r\na\r\n", None);
         check(b"", None);
     }
 }

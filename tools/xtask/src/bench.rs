@@ -62,8 +62,10 @@ impl Options {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Subject {
-    /// The cache: hits, misses and memory.
+    /// The cache: the latency of hits and misses, and its memory when it is full.
     Dax,
+    /// The cache beside Redis: the processor time of each kind of hit, and the memory of an item.
+    Redis,
     /// Backup, restore, export and import of `--items` items, and clients during a backup.
     Backup,
     /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
@@ -107,7 +109,13 @@ enum Subject {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let has_rows = matches!(
         options.subject,
-        None | Some(Subject::Etcd | Subject::Workloads | Subject::Overload | Subject::Contention)
+        None | Some(
+            Subject::Etcd
+                | Subject::Redis
+                | Subject::Workloads
+                | Subject::Overload
+                | Subject::Contention
+        )
     );
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     let is_etcd = matches!(options.subject, Some(Subject::Etcd));
@@ -139,6 +147,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
+        (_, Some(Subject::Redis)) => bench.arg("--redis"),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
         (_, Some(Subject::Contention)) => bench.arg("--contention"),

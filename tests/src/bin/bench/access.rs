@@ -89,7 +89,12 @@ pub(crate) async fn user_with_ten_policies(admin: &Client) -> Result<Key> {
             .iam(&[("Action", "AttachUserPolicy"), user, ("PolicyArn", &element(&created, "Arn")?)])
             .await?;
     }
-    let key = admin.iam(&[("Action", "CreateAccessKey"), user]).await?;
+    create_key(admin, "bench").await
+}
+
+/// Creates an access key of an IAM user.
+pub(crate) async fn create_key(admin: &Client, user: &str) -> Result<Key> {
+    let key = admin.iam(&[("Action", "CreateAccessKey"), ("UserName", user)]).await?;
     Ok(Key { id: element(&key, "AccessKeyId")?, secret: element(&key, "SecretAccessKey")? })
 }
 

@@ -371,7 +371,7 @@ impl Servers {
         self.proxy_with(label, upstream, &[]).await
     }
 
-    async fn proxy_with(
+    pub(crate) async fn proxy_with(
         &self,
         label: &str,
         upstream: &Endpoint,
