@@ -8,7 +8,6 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
 use stator_dax_proxy::cache::store::MokaStore;
 use stator_dax_proxy::cache::{
@@ -27,7 +26,7 @@ struct Cache {
     keys: Vec<CacheKey>,
 }
 
-/// A cache that holds every item in both forms.
+/// A cache that holds every item.
 fn filled() -> Cache {
     let items = ItemCache::new(Box::new(MokaStore::new(1 << 30)), None);
     let table = Generations::default().handle(TableId::from_text("orders"));
@@ -43,9 +42,6 @@ fn filled() -> Cache {
         let json = format!(r#"{{"pk":{{"S":"item-{number}"}},"v":{{"S":"{value}"}}}}"#);
         let item = CachedItem::from_item_json(json.as_bytes());
         items.start_write(&table, key.clone()).finish(WriteOutcome::Image(item), Instant::now());
-        let held =
-            items.lookup(&table, key.as_bytes(), Instant::now()).expect("what was written is held");
-        items.add_native(key.clone(), &held, Bytes::from(vec![7; VALUE_BYTES]));
     }
     Cache { items, table, keys }
 }
@@ -62,12 +58,6 @@ impl Cache {
 fn hits(criterion: &mut Criterion) {
     let cache = filled();
     let mut turn = 0;
-    criterion.bench_function("hit, native protocol", |bencher| {
-        bencher.iter(|| {
-            turn += 1;
-            cache.lookup(turn).native().cloned()
-        });
-    });
     criterion.bench_function("hit, JSON with its checksum", |bencher| {
         bencher.iter(|| {
             turn += 1;

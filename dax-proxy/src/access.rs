@@ -6,6 +6,7 @@
 mod audit;
 mod follower;
 mod gate;
+mod grants;
 mod policies;
 mod view;
 
@@ -18,7 +19,7 @@ pub(crate) use self::audit::Auditor;
 pub(crate) use self::follower::{SnapshotFollower, may_have_snapshot, wait_until_store_encrypts};
 pub(crate) use self::gate::Gate;
 pub(crate) use self::policies::{Policies, State};
-pub(crate) use self::view::{Decider, View};
+pub(crate) use self::view::{Access, Decider, View};
 use crate::upstream::SigningKey;
 
 /// For whom a request runs. Every call to the upstream names one.

@@ -7,6 +7,7 @@ use stator_model::{ApiError, ErrorCode};
 
 use crate::cache::CachedItem;
 use crate::upstream::{StoreAnswer, TableError, UpstreamError};
+use crate::wire::MembersError;
 
 /// Where an answer came from: the value of the header `x-stator-cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl Answer {
         Self { status: StatusCode::OK, body: body.into(), crc32: None, outcome, request_id: None }
     }
 
-    /// A whole item from the cache: nothing is copied or computed.
+    /// The answer to a GetItem of a whole item.
     pub(crate) fn item(item: &CachedItem, outcome: CacheOutcome) -> Self {
         let (body, crc32) = item.answer();
         Self { crc32: Some(crc32), ..Self::ok(body, outcome) }
@@ -106,6 +107,12 @@ impl From<ApiError> for Answer {
 impl From<Box<ApiError>> for Answer {
     fn from(error: Box<ApiError>) -> Self {
         Self::error(&error)
+    }
+}
+
+impl From<MembersError> for Answer {
+    fn from(error: MembersError) -> Self {
+        ApiError::from(error).into()
     }
 }
 

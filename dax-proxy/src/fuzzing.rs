@@ -8,6 +8,7 @@ use stator_model::KeySchema;
 use stator_model::key::{KeyAttribute, ScalarType};
 
 use crate::native::{AttributeLists, ListId, Request, Scanner};
+use crate::read::{Projections, ReadRequest};
 
 /// Knows the same list under every id.
 struct AnyList;
@@ -35,7 +36,12 @@ pub fn frames(data: &[u8]) {
         let (request, behind) = rest.split_at(frame.length);
         assert_eq!(piecewise(rest), Some(frame.length), "a request in pieces ends elsewhere");
         if let Ok(Request::Data(data)) = Request::read(&frame, request) {
+            let read = data.as_read(&Projections::default());
             for sorted in [false, true] {
+                for part in read.iter().flat_map(ReadRequest::parts) {
+                    let schema = schema(&part.table, sorted);
+                    part.keys.iter().for_each(|key| drop(key.decode(&schema)));
+                }
                 let schemas: BTreeMap<String, KeySchema> = data
                     .tables
                     .iter()

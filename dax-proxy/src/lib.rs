@@ -1,8 +1,8 @@
 //! A DAX-compatible cache in front of any DynamoDB endpoint.
 //!
-//! `clients` serves clients, `operations` decides what the cache does with a request, [`cache`] holds items and pages,
-//! and `upstream` sends requests to the store. `wire` reads and changes JSON bodies; `native` translates the native
-//! protocol to and from them. [`cache`] says what a hit may show, [`cluster`] extends that to several nodes, and
+//! A request flows one way: `clients` speaks the protocol, `access` decides who may read, [`cache`] holds items and pages, and
+//! `upstream` sends requests to the store. `operations` takes each request through these steps. `wire` and `native` are the pure
+//! codecs of the two protocols. [`cache`] says what a hit may show, [`cluster`] extends that to several nodes, and
 //! `sidecar` says what of it holds for a cache in a pod.
 //!
 //! # The walk of one GetItem
@@ -11,11 +11,10 @@
 //!    client speaks HTTP or the native DAX protocol.
 //! 2. `clients/http.rs` has `front` read the body and `access` verify the signature.
 //!    `clients/native.rs` reads frames, and takes the caller from the connection's authorisation.
-//! 3. Both call `operations/item_lookup.rs`. It authorises the caller, and finds the table
-//!    (`upstream/tables.rs`). It asks whether this node may serve hits (`cluster/role.rs`; in a pod
-//!    `sidecar/feed_reader.rs`). Then it looks the key up in `cache/item_cache.rs`.
-//! 4. The entry holds the finished answer: JSON with its checksum and, after the first native hit,
-//!    the native encoding.
+//! 3. Both parse the request into the same `ReadRequest` (`read.rs`), and call `operations/reads.rs`. It finds the table
+//!    (`upstream/tables.rs`), and asks whether this node may serve hits (`cluster/role.rs`; in a pod `sidecar/feed_reader.rs`).
+//!    It checks that the caller was allowed such a read (`access/grants.rs`), and looks the key up in `cache/item_cache.rs`.
+//! 4. The entry holds the item in the client's encoding (`cache/entry.rs`), so the answer is a copy of stored bytes.
 
 mod access;
 mod answer;
@@ -30,11 +29,13 @@ pub mod fuzzing;
 mod hits_until;
 pub mod identity;
 pub mod invalidate;
+mod memo;
 mod message;
 mod metrics;
 mod native;
 mod node;
 mod operations;
+mod read;
 pub mod run;
 mod sidecar;
 mod stalls;

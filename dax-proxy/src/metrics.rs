@@ -1,7 +1,8 @@
 //! The metrics of the proxy. Their help texts give the names that Amazon's DAX has for them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
 
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -111,19 +112,18 @@ pub(crate) struct TableCounters {
     pub(crate) item_misses: Counter,
     pub(crate) page_hits: Counter,
     pub(crate) page_misses: Counter,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pages {
-    Query,
-    Scan,
+    pub(crate) item_units_saved: Counter<f64, AtomicU64>,
+    pub(crate) page_units_saved: Counter<f64, AtomicU64>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     requests: Family<OperationLabel, Counter>,
+    /// One series of `requests`, so that the cheapest hit need not look it up.
+    get_item_requests: OnceLock<Counter>,
     table_hits: Family<TableLabels, Counter>,
     table_misses: Family<TableLabels, Counter>,
+    table_units_saved: Family<TableLabels, Counter<f64, AtomicU64>>,
     labelled_tables: Mutex<BTreeSet<String>>,
     pub(crate) admission: AdmissionMetrics,
     pub(crate) errors: Counter,
@@ -165,6 +165,11 @@ impl Metrics {
             "table_misses",
             "Lookups that a cache could not answer, by table",
             self.table_misses.clone(),
+        );
+        registry.register(
+            "table_saved_read_units",
+            "Read units that the hits would have consumed at the store, by table; a page counts by the size of its JSON",
+            self.table_units_saved.clone(),
         );
         self.admission.register_in(registry);
         let counters = self.of_requests().into_iter().chain(self.of_items());
@@ -274,19 +279,28 @@ impl Metrics {
             labelled.insert(name.to_owned());
         }
         let table = if labelled.contains(name) { name } else { "*" };
+        let labels = |cache| TableLabels { table: table.to_owned(), cache };
         let counter = |family: &Family<TableLabels, Counter>, cache| {
-            family.get_or_create(&TableLabels { table: table.to_owned(), cache }).clone()
+            family.get_or_create(&labels(cache)).clone()
         };
+        let saved = |cache| self.table_units_saved.get_or_create(&labels(cache)).clone();
         TableCounters {
             item_hits: counter(&self.table_hits, "item"),
             item_misses: counter(&self.table_misses, "item"),
             page_hits: counter(&self.table_hits, "query"),
             page_misses: counter(&self.table_misses, "query"),
+            item_units_saved: saved("item"),
+            page_units_saved: saved("query"),
         }
     }
 
     pub(crate) fn count_request(&self, operation: Operation) {
-        self.requests.get_or_create(&OperationLabel { operation: operation.as_str() }).inc();
+        let counter =
+            || self.requests.get_or_create(&OperationLabel { operation: operation.as_str() });
+        match operation {
+            Operation::GetItem => self.get_item_requests.get_or_init(|| counter().clone()).inc(),
+            _ => counter().inc(),
+        };
     }
 
     pub(crate) fn count_outcome(&self, status: StatusCode) {
@@ -297,17 +311,17 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn page_hit(&self, pages: Pages) {
-        match pages {
-            Pages::Query => self.query_hits.inc(),
-            Pages::Scan => self.scan_hits.inc(),
+    pub(crate) fn page_hit(&self, operation: Operation) {
+        match operation {
+            Operation::Scan => self.scan_hits.inc(),
+            _ => self.query_hits.inc(),
         };
     }
 
-    pub(crate) fn page_miss(&self, pages: Pages) {
-        match pages {
-            Pages::Query => self.query_misses.inc(),
-            Pages::Scan => self.scan_misses.inc(),
+    pub(crate) fn page_miss(&self, operation: Operation) {
+        match operation {
+            Operation::Scan => self.scan_misses.inc(),
+            _ => self.query_misses.inc(),
         };
     }
 }

@@ -1,11 +1,11 @@
 //! The native DAX protocol as pure functions on bytes, without sockets and clocks.
 //!
-//! Each request is translated to DynamoDB JSON, handled like every other request ([`crate::operations`]), and the JSON
-//! of its answer is translated back. So one place decides what an operation means, what is cached and who may ask.
+//! A read becomes the same [`crate::read::ReadRequest`] as one in JSON, and is answered from the caches' stored bytes. What the
+//! store must see is translated to DynamoDB JSON, and its answer is translated back.
 //!
 //! ```text
-//! bytes ─ scan ─▶ Frame ─ request ─▶ Request ─ translate ─▶ JSON + Shape
-//! bytes ◀─ answer ───────────────────────── Shape + JSON ◀─ operations
+//! bytes ─ scan ─▶ Frame ─ request ─▶ Request ─┬─ as_read ───▶ ReadRequest ─▶ packed items, pages ─┬─ answer ─▶ bytes
+//!                                             └─ translate ─▶ JSON + Shape ─▶ JSON ───────────────┘
 //! ```
 //!
 //! There are two kinds of damage. If the CBOR items of a request cannot be counted, nobody knows where it ends, and the
@@ -22,6 +22,7 @@ mod lex_decimal;
 mod lists;
 mod method;
 mod number;
+mod packed;
 mod request;
 mod scan;
 mod value;
@@ -30,11 +31,13 @@ mod value;
 mod vectors_test;
 
 pub(crate) use self::answer::{
-    Encoded, Endpoint, Maps, Shape, encode_answer, encode_endpoints, encode_error, encode_failure,
-    encode_key_schema, encode_list_id, encode_names, joined, next_part,
+    AnswerItem, BatchPart, Consumed, Encoded, Endpoint, Maps, Shape, batch_answer, encode_answer,
+    encode_endpoints, encode_error, encode_failure, encode_key_schema, encode_list_id,
+    encode_names, item_answer, joined, next_part, page_answer,
 };
 pub(crate) use self::lists::{AttributeList, AttributeLists, ListId};
 pub(crate) use self::method::{AuthFailure, Method};
+pub(crate) use self::packed::{Layout, PackedItem, Packer};
 pub(crate) use self::request::{Authorization, DataRequest, Request, Translated};
 pub(crate) use self::scan::{
     FRAME_HEADER_BYTES, FrameError, NO_ERROR, REQUEST_BYTES_MAX, Scanner, frame_header,

@@ -8,14 +8,14 @@ mod failed_conditions;
 mod get_item;
 pub(crate) mod handling;
 mod invalidate;
-pub(crate) mod item_lookup;
+mod json_reads;
 mod keyed_writes;
 mod lease_table;
 mod limits;
 mod page_plan;
 mod primary_writes;
-mod projection;
 mod query;
+pub(crate) mod reads;
 mod shared_fills;
 mod statements;
 mod table_settings;
@@ -29,7 +29,6 @@ mod write;
 #[cfg(test)]
 mod hit_path_test;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,7 +36,7 @@ use http::request::Parts;
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_kit::trace;
-use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
+use stator_model::{ErrorCode, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use self::handling::Handling;
@@ -50,11 +49,12 @@ use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, ItemCache, QueryCache, TableId};
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
+use crate::read::Projections;
 use crate::sidecar::FeedReader;
 use crate::stalls::Stalls;
 use crate::stream_invalidation::StreamInvalidation;
 use crate::upstream::{AnswerMemory, StoreAnswer, Table, TableError, Tables, Upstream};
-use crate::wire::{Members, MembersError};
+use crate::wire::Members;
 
 /// The caches, and everything that the operations need beside them.
 pub(crate) struct Proxy {
@@ -77,6 +77,8 @@ pub(crate) struct Proxy {
     /// Runs writes in tasks of their own, so that their outcome is seen even if the client has left.
     pub(crate) tasks: TaskOwner,
     pub(crate) settings: TableSettings,
+    /// Those of requests in JSON.
+    pub(crate) projections: Projections,
     pub(crate) limits: Limits,
     pub(crate) stalls: Arc<Stalls>,
     /// Only with `--lease-table`.
@@ -128,9 +130,7 @@ impl Proxy {
     pub(crate) async fn call_here(self: &Arc<Self>, call: Call) -> Answer {
         let handling = Handling::of(call.operation);
         let result = match handling {
-            Handling::GetItem => self.get_item(&call).await,
-            Handling::BatchGetItem => self.batch_get_item(&call).await,
-            Handling::Page => self.query(&call).await,
+            Handling::Read => self.read_json(&call).await,
             Handling::WriteItem => self.write_item(&call).await,
             Handling::UpdateItem => self.update_item(&call).await,
             Handling::BatchWriteItem => self.batch_write_item(&call).await,
@@ -158,7 +158,13 @@ impl Proxy {
         {
             return exhausted.into();
         }
-        self.auditor.read(&call.sender, call.operation, &call.body, &mut answer);
+        self.auditor.read(
+            &call.sender,
+            call.operation,
+            &call.body,
+            answer.outcome,
+            &mut answer.request_id,
+        );
         answer
     }
 
@@ -202,7 +208,7 @@ impl Proxy {
     }
 
     async fn pass_parsed(&self, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
+        let members = Members::parse(&call.body)?;
         record_table(&members);
         Ok(self.pass(call).await)
     }
@@ -241,26 +247,6 @@ impl Proxy {
 
 fn record_table(members: &Members<'_>) {
     trace::record_table(members.text("TableName").ok().flatten().as_deref().unwrap_or("*"));
-}
-
-/// The table that the request names. Every operation on one table must name it.
-pub(crate) fn table_name<'a>(members: &Members<'a>) -> Result<Cow<'a, str>, Answer> {
-    members.text("TableName").map_err(malformed)?.ok_or_else(|| {
-        ApiError::validation(
-            "1 validation error detected: Value null at 'tableName' failed to satisfy constraint: \
-             Member must not be null",
-        )
-        .into()
-    })
-}
-
-/// A body that cannot be read is not sent to the store, because nobody knows what it would change.
-pub(crate) fn malformed(error: MembersError) -> Answer {
-    match error {
-        MembersError::Malformed => ApiError::without_message(ErrorCode::SerializationException),
-        MembersError::WrongType => ApiError::serialization("Unexpected value type in payload"),
-    }
-    .into()
 }
 
 /// The cache key of an item.

@@ -9,9 +9,10 @@ mod distinct;
 mod item;
 mod members;
 mod normal;
+mod read;
 
-pub(crate) use self::capacity::{CapacityMode, ReadCapacity};
+pub(crate) use self::capacity::ReadCapacity;
 pub(crate) use self::distinct::has_distinct_members;
-pub(crate) use self::item::{item_json, parse_item, parse_item_bytes};
+pub(crate) use self::item::{item_json, parse_attributes, parse_item, parse_item_bytes};
 pub(crate) use self::members::{Members, MembersError, ObjectWriter, array, write_string};
-pub(crate) use self::normal::normalised;
+pub(crate) use self::read::{batch_parts, parse_read};

@@ -47,7 +47,7 @@ class Store(http.server.BaseHTTPRequestHandler):
 
 
 def read_both_ways(cache: Cache, native: socket.socket, batch: int) -> None:
-    """Fills a batch of items, and reads each over the native protocol, so that the entry has both encodings."""
+    """Fills a batch of items, and reads each over the native protocol, which changes the encoding of its entry."""
     names = [f"{batch * BATCH + number:08}" for number in range(BATCH)]
     body = json.dumps({"RequestItems": {"orders": {"Keys": [{"pk": {"S": name}} for name in names]}}}).encode()
     headers = {"x-amz-target": "DynamoDB_20120810.BatchGetItem", "content-type": "application/x-amz-json-1.0"}

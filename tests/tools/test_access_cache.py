@@ -6,9 +6,10 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -32,6 +33,9 @@ from access_support import (
 )
 from amazondax import AmazonDaxClient
 from botocore import xform_name
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from conftest import conformance
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -211,6 +215,57 @@ def test_a_limited_key_stays_limited(site: Site, admin: Caller, replica: str, ta
     eventually(lambda: site.has_event("store", "UpdateItem", user.key, '"forwarded"'))
     assert refusal(user.client("iam").list_users) == "AccessDenied"
     assert user.name in user.client("sts").get_caller_identity()["Arn"]
+
+
+def test_a_remembered_decision_covers_no_other_operation_index_or_table(
+    admin: Caller, replica: str, table: Json
+) -> None:
+    other, rights = filled_table(admin), allow(["dynamodb:GetItem", "dynamodb:Query"], table["TableArn"])
+    user, root = admin.new_user(rights).at(replica), admin.at(replica).client("dynamodb")
+    query = {
+        "TableName": table["TableName"],
+        "KeyConditionExpression": "pk = :p",
+        "ExpressionAttributeValues": {":p": {"S": "mine"}},
+    }
+    allowed = [("get_item", item(table)), ("query", query)]
+    denied = [
+        ("get_item", item(other)),
+        ("query", query | {"IndexName": "by-secret"}),
+        ("batch_get_item", {"RequestItems": {table["TableName"]: {"Keys": [strings(pk="mine")]}}}),
+    ]
+    with native(user) as dax, native(admin.at(replica)) as root_dax:
+        for call, request in allowed + denied:
+            eventually(lambda call=call, request=request: "yes" in str(getattr(root, call)(**request)))
+            getattr(root_dax, call)(**deepcopy(request))
+        for client in (user.client("dynamodb"), dax) * 3:
+            assert [refusal(getattr(client, call), **request) for call, request in allowed] == [None] * 2
+            assert [refusal(getattr(client, call), **request) for call, request in denied] == [DENIED] * 3
+
+
+@pytest.mark.parametrize(
+    ("condition", "other"),
+    [
+        (ONLY_MINE, {"key": "theirs"}),
+        ({"StringEquals": {"aws:UserAgent": "shop"}}, {"agent": "other"}),
+        ({"IpAddress": {"aws:SourceIp": "127.0.0.1/32"}}, {"source": "127.0.0.2"}),
+    ],
+)
+def test_a_condition_holds_after_hits(admin: Caller, replica: str, table: Json, condition: Json, other: Json) -> None:
+    user = admin.new_user(allow("dynamodb:GetItem", Condition=condition)).at(replica)
+
+    def read(key: str = "mine", agent: str = "shop", source: str = "127.0.0.1") -> tuple[int, str | None]:
+        headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": "DynamoDB_20120810.GetItem"}
+        request = AWSRequest("POST", f"{replica}/", headers | {"User-Agent": agent}, json.dumps(item(table, key)))
+        SigV4Auth(Credentials(user.key, user.secret), "dynamodb", REGION).add_auth(request)
+        with closing(HTTPConnection(replica.removeprefix("http://"), timeout=30, source_address=(source, 0))) as line:
+            line.request("POST", "/", request.data, dict(request.headers))
+            answer = line.getresponse()
+            return answer.status, answer.getheader("x-stator-cache")
+
+    becomes_hit(admin.at(replica).client("dynamodb").get_item, item(table, "theirs"), SECRET)
+    for _ in range(3):
+        eventually(lambda: read() == (200, "hit"))
+        assert read(**other) == (400, "bypass")
 
 
 def test_a_key_without_rights_learns_and_evicts_nothing(site: Site, admin: Caller, replica: str, table: Json) -> None:

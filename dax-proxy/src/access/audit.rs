@@ -37,9 +37,10 @@ impl Auditor {
         sender: &Sender,
         operation: Operation,
         body: &Bytes,
-        answer: &mut Answer,
+        outcome: CacheOutcome,
+        request_id: &mut Option<HeaderValue>,
     ) {
-        let role = match answer.outcome {
+        let role = match outcome {
             _ if !self.wants_reads() => return,
             CacheOutcome::Bypass => return,
             CacheOutcome::Hit => CacheRole::Hit,
@@ -52,7 +53,7 @@ impl Auditor {
         let resources = tables_read(operation, body).into_iter().flatten().map(arn).collect();
         self.record(
             Event { resources, request: Body::Json(body.clone()), cache: Some(role), ..event },
-            &mut answer.request_id,
+            request_id,
         );
     }
 

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
-use stator_access::{IssuedKey, IssuedKeys, Requester, STALENESS_MAX};
+use stator_access::{Identity, IssuedKey, IssuedKeys, Requester, STALENESS_MAX};
 use stator_kit::clock::SharedClock;
 use stator_kit::sigv4::SigV4Error;
+use stator_model::PrimaryKey;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use super::{Decider, View};
+use super::grants::Grant;
+use super::{Access, Decider, View};
 
 /// The store answers the pending poll as soon as something changes, so a new key or table arrives well within this.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
@@ -91,6 +93,30 @@ impl Policies {
             }
     }
 
+    /// Whether the requester is allowed a read, by what the current snapshot has remembered. `false` is not final.
+    ///
+    /// `plain_key` returns the key of a GetItem without options. A policy with conditions can be evaluated on that alone.
+    pub(crate) fn grants(
+        &self,
+        requester: &Requester,
+        access: Access<'_>,
+        plain_key: impl FnOnce() -> Option<PrimaryKey>,
+    ) -> bool {
+        let Some(view) = self.view() else { return false };
+        match (view.grant(requester, access), &requester.identity) {
+            (None, _) => false,
+            (Some(Grant::Always), Identity::Issued(key)) if key.expires_at.is_some() => {
+                key.check_expiry(self.now()).is_ok()
+            }
+            (Some(Grant::Always), _) => true,
+            (Some(Grant::PerRequest), _) => plain_key().is_some_and(|key| {
+                Decider::new(view, requester.clone(), self.now()).is_some_and(|decider| {
+                    decider.allows_item(access.operation, access.table, &key)
+                })
+            }),
+        }
+    }
+
     /// `None` without a snapshot, or if the requester's key is no longer valid.
     pub(crate) fn decider(&self, requester: &Requester) -> Option<Decider> {
         Decider::new(self.view()?, requester.clone(), self.now())
@@ -150,7 +176,7 @@ impl IssuedKeys for State {
 
 #[cfg(test)]
 mod tests {
-    use stator_access::{Identity, Route, Snapshot, TableRules};
+    use stator_access::{Route, Snapshot, TableRules};
     use stator_kit::clock::SystemWallClock;
     use stator_kit::http::Peer;
 

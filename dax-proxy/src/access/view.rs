@@ -17,6 +17,8 @@ use stator_policy::KeyKind;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::grants::{Grant, Grants, Subject};
+use crate::cache::TableId;
 use crate::sidecar::Scope;
 use crate::wire::has_distinct_members;
 
@@ -62,6 +64,17 @@ pub(crate) struct View {
     policies_hash: u64,
     /// Also covers the tags of other tables.
     tags_hash: u64,
+    grants: Grants,
+}
+
+/// One operation on one table or index.
+#[derive(Clone, Copy)]
+pub(crate) struct Access<'a> {
+    pub(crate) operation: Operation,
+    /// The name or ARN, as the request gives it.
+    pub(crate) table: &'a str,
+    pub(crate) table_id: TableId,
+    pub(crate) index: Option<&'a str>,
 }
 
 /// A requester whose policies come from the same snapshot as those of the tables.
@@ -91,6 +104,7 @@ impl View {
             region: region.to_owned(),
             policies_hash: hash(false)?,
             tags_hash: hash(true)?,
+            grants: Grants::default(),
             received,
             is_encrypted,
             keys,
@@ -125,6 +139,21 @@ impl View {
         self.table(given).filter(|_| !self.closed_tables.contains(self.name(given)))
     }
 
+    /// Returns what this view has remembered of such an access.
+    pub(super) fn grant(&self, requester: &Requester, access: Access<'_>) -> Option<Grant> {
+        self.grants.get(&self.subject(requester, access)?)
+    }
+
+    fn subject(&self, requester: &Requester, access: Access<'_>) -> Option<Subject> {
+        let index = match access.index {
+            Some(index) => {
+                Some(self.table(access.table)?.indexes.keys().position(|it| it == index)?)
+            }
+            None => None,
+        };
+        Subject::new(requester, access.operation, access.table_id, index)
+    }
+
     fn name<'n>(&self, given: &'n str) -> &'n str {
         given.strip_prefix(&self.arn_prefix).unwrap_or(given)
     }
@@ -142,6 +171,20 @@ impl Decider {
 
     pub(crate) fn allows_read(&self, operation: Operation, body: &[u8]) -> bool {
         all_permissions(operation, body, &mut |permission| self.allows(permission))
+    }
+
+    /// Remembers a read that this decider has allowed, and whose table id the store has confirmed since the view arrived.
+    /// `requester` is the one that the decider was made for.
+    pub(crate) fn remember(&self, requester: &Requester, access: Access<'_>) {
+        let varies = |kinds: &[KeyKind]| self.may_depend_on(access.table, kinds);
+        let grant = match varies(&REQUEST_KEYS) || varies(&VOLATILE_KEYS) {
+            true => Grant::PerRequest,
+            false => Grant::Always,
+        };
+        let subject = self.view.subject(requester, access);
+        if let Some(subject) = subject.filter(|it| self.view.grants.get(it).is_none()) {
+            self.view.grants.insert(subject, requester, grant);
+        }
     }
 
     /// For a read of one whole item, without options.

@@ -8,7 +8,6 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -216,17 +215,12 @@ impl<E: Clone> ItemCache<E> {
         }
     }
 
-    /// Adds the answer in the native protocol to the entry that was looked up, if the cache still holds it.
-    pub fn add_native(&self, key: CacheKey, held: &CachedItem, answer: Bytes) {
+    /// Replaces the entry `held` by the same item in other encodings, if the cache still holds it.
+    pub fn reencode(&self, key: CacheKey, held: &CachedItem, item: CachedItem) {
         // Writes change the store under the same lock, so this cannot bring back an entry that they have dropped.
         let _fences = self.shard(&key).lock();
-        let Some(stored) = self.store.peek(key.as_bytes()) else {
-            return;
-        };
-        if !stored.item.is(held) {
-            return;
-        }
-        if let Some(item) = stored.item.with_native(answer) {
+        if let Some(stored) = self.store.peek(key.as_bytes()).filter(|stored| stored.item.is(held))
+        {
             self.store.insert(key, StoredItem { item, ..stored });
         }
     }

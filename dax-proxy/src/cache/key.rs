@@ -42,7 +42,7 @@ impl TableId {
 /// Item cache: `table id (16 bytes) | partition key, memcomparable | sort key, memcomparable`. Each encoding marks its
 /// own end, so no two primary keys have the same bytes. Equal numbers have the same encoding.
 ///
-/// Query cache: `table id (16 bytes) | normalised request`. The request begins with the operation's name, and no partition key
+/// Query cache: `table id (16 bytes) | identity of the request`. That begins with the operation's name, and no partition key
 /// begins with a capital letter.
 ///
 /// The table id alone stands for the table's indexes and stream. A write of that key ends all pages, and no item.
@@ -97,7 +97,7 @@ impl CacheKey {
         self.0.get(TABLE_ID_BYTES).is_some_and(u8::is_ascii_uppercase)
     }
 
-    /// Returns the bytes in an allocation of exactly their length, which is what a store counts.
+    /// Returns the bytes in an allocation of exactly their length.
     pub(super) fn compact(bytes: &[u8]) -> Self {
         Self(Bytes::copy_from_slice(bytes))
     }

@@ -105,7 +105,7 @@ impl Lifetimes {
         let ends_at_age = || {
             let TtlAttribute::Named(name, clock) = &*attribute else { return None };
             let now = clock.now().duration_since(UNIX_EPOCH).ok()?.as_secs_f64();
-            let left = number_in(item.item_json()?, name)? - now;
+            let left = number_in(&item.item_json()?, name)? - now;
             let seconds = (age.as_secs_f64() + left).max(BRIEF.as_secs_f64());
             let age = Duration::try_from_secs_f64(seconds).ok()?;
             (left > -IGNORED_BEYOND_SECONDS).then_some(age)

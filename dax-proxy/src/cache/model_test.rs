@@ -58,7 +58,7 @@ fn item(version: Version) -> CachedItem {
 }
 
 fn version(item: &CachedItem) -> Version {
-    item.item_json().map(|json| std::str::from_utf8(json).unwrap().parse().unwrap())
+    item.item_json().map(|json| std::str::from_utf8(&json).unwrap().parse().unwrap())
 }
 
 #[derive(Default)]

@@ -36,12 +36,15 @@ pub struct QueryPage {
     pub body: Bytes,
     /// CRC-32 (IEEE) of `body`.
     pub crc32: u32,
+    /// The same answer in the native protocol, from the first hit in that protocol on. `body` stays, because other nodes get
+    /// their copy in JSON: they may lack the attribute lists that this refers to.
+    pub native: Option<Bytes>,
 }
 
 impl QueryPage {
     /// Makes a page of an answer's JSON, and computes its checksum.
     pub fn new(body: Bytes) -> Self {
-        Self { crc32: crc32fast::hash(&body), body }
+        Self { crc32: crc32fast::hash(&body), body, native: None }
     }
 }
 
@@ -89,7 +92,8 @@ impl PageRead {
 
 impl Weigh for StoredPage {
     fn heap_bytes(&self) -> usize {
-        self.page.body.len()
+        // The store's overhead is that of an item, which has a smaller value and no `Bytes`.
+        self.page.body.len() + self.page.native.as_ref().map_or(0, Bytes::len) + size_of::<Self>()
     }
 }
 
@@ -155,6 +159,18 @@ impl<E: Clone> QueryCache<E> {
         flights.insert(key.clone(), (read, receiver));
         let (cache, table, key) = (Arc::clone(self), table.clone(), key.clone());
         PageFillStart::Lead(PageTicket { cache, table, key, read, sender })
+    }
+
+    /// Adds the answer in the native protocol to the page `held`, if the cache still holds it.
+    ///
+    /// This may overwrite a page that a fill stores just now. That costs a miss at most, because `held` keeps its stamp and its age.
+    pub fn add_native(&self, key: CacheKey, held: &QueryPage, native: &[u8]) {
+        let is_held = |stored: &StoredPage| stored.page.body.as_ptr() == held.body.as_ptr();
+        if let Some(mut stored) = self.store.peek(key.as_bytes()).filter(is_held) {
+            // The encoder's buffer may be much larger than the answer, and the cache counts only lengths.
+            stored.page.native = Some(Bytes::copy_from_slice(native));
+            self.store.insert(key, stored);
+        }
     }
 
     /// Returns the keys of all stored pages, including those that are no longer valid.

@@ -14,10 +14,10 @@ use super::key::CacheKey;
 
 /// Bytes that one entry costs beyond its key and value.
 ///
-/// For each entry moka keeps a reference-counted key and value (48 and 160 bytes), its entry record and queue nodes (about
-/// 160), and a bucket in a hash table that is at least half empty (64). Each `Bytes` has a shared header (32), and the
+/// For each entry moka keeps a reference-counted key and value (32 and 96 bytes), its entry record and queue nodes (about
+/// 160), and a bucket in a hash table that is at least half empty (64). An item has reference counts (16), and the
 /// allocator rounds every size up. `tests/dax/test_memory.py` compares the sum with the memory of a process.
-pub const ENTRY_OVERHEAD_BYTES: usize = 600;
+pub const ENTRY_OVERHEAD_BYTES: usize = 400;
 
 /// The probation segment has one of this many parts of a store's capacity.
 const PROBATION_SHARE: u64 = 8;
@@ -74,7 +74,7 @@ pub struct MokaStore<V: Clone + Send + Sync + 'static> {
 }
 
 struct Segment<V: Clone + Send + Sync + 'static> {
-    cache: Cache<CacheKey, V, RandomState>,
+    cache: Cache<Box<[u8]>, V, RandomState>,
     capacity_bytes: u64,
     counts: Arc<Counts>,
 }
@@ -132,12 +132,12 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Segment<V> {
     fn new(capacity_bytes: u64) -> Self {
         let counts = Arc::<Counts>::default();
         let listener = Arc::clone(&counts);
-        let cache = Cache::builder()
+        let cache = Cache::<Box<[u8]>, V>::builder()
             .max_capacity(capacity_bytes)
             .eviction_policy(EvictionPolicy::lru())
-            .weigher(|key: &CacheKey, value: &V| weight(key.as_bytes(), value))
-            .eviction_listener(move |key: Arc<CacheKey>, value: V, cause| {
-                let bytes = u64::from(weight(key.as_bytes(), &value));
+            .weigher(|key, value| weight(key, value))
+            .eviction_listener(move |key: Arc<Box<[u8]>>, value: V, cause| {
+                let bytes = u64::from(weight(&key, &value));
                 listener.bytes.fetch_sub(bytes, Ordering::Relaxed);
                 if cause == RemovalCause::Size {
                     listener.evicted_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -150,7 +150,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Segment<V> {
 
     fn insert(&self, key: &[u8], value: V) {
         self.counts.bytes.fetch_add(weight(key, &value).into(), Ordering::Relaxed);
-        self.cache.insert(CacheKey::compact(key), value);
+        self.cache.insert(key.into(), value);
     }
 
     fn has_room(&self, bytes: u64) -> bool {
@@ -196,7 +196,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Store<V> for MokaStore<V> {
 
     fn keys(&self) -> Vec<CacheKey> {
         let entries = self.main.cache.iter().chain(self.probation.cache.iter());
-        entries.map(|(key, _)| (*key).clone()).collect()
+        entries.map(|(key, _)| CacheKey::compact(&key)).collect()
     }
 
     fn usage(&self) -> Usage {

@@ -6,6 +6,7 @@
 mod authorization;
 mod endpoints;
 mod operations;
+mod reads;
 mod relay;
 
 use std::pin::pin;
@@ -27,6 +28,7 @@ use tracing::debug;
 use self::authorization::Authorized;
 pub(crate) use self::endpoints::ClientPort;
 use self::endpoints::endpoints;
+use self::reads::Layouts;
 use self::relay::Relay;
 use super::Clients;
 use crate::access::Sender;
@@ -37,6 +39,7 @@ use crate::native::{
     encode_list_id, encode_names, frame_header,
 };
 use crate::operations::handling::Handling;
+use crate::read::Projections;
 
 /// How long a preamble or a request may take to arrive once it has begun, and how long the client may take to read an
 /// answer.
@@ -62,6 +65,8 @@ pub(crate) struct NativeService {
     pub(crate) lists: Arc<ListRegistry>,
     /// Id of this node, below 2^53.
     pub(crate) node_id: i64,
+    pub(crate) projections: Projections,
+    pub(crate) layouts: Layouts,
 }
 
 impl NativeService {

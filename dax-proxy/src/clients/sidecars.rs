@@ -25,7 +25,7 @@ use crate::access::Decider;
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::lifetimes::TtlAttribute;
 use crate::message::{decode, encode};
-use crate::operations::{Call, Proxy, malformed, table_name};
+use crate::operations::{Call, Proxy};
 use crate::sidecar::{
     ENCRYPTED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation, Permit, Question,
     SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
@@ -153,7 +153,7 @@ pub(super) async fn answer_question(
             json!({"Invalidated": true})
         }
         Question::Schema => {
-            let name = table_name(&Members::parse(&call.body).map_err(malformed)?)?;
+            let name = Members::parse(&call.body)?.table_name()?;
             proxy.authorize_schema(&call.sender, Operation::DescribeTable, &name).await?;
             let table = proxy.known_table(&name, Instant::now()).await?;
             let (mut schema, mut definitions) = (Vec::new(), Vec::new());
@@ -187,13 +187,13 @@ async fn permit(proxy: &Proxy, call: &Call) -> Result<Permit, Answer> {
     if scope.is_none() {
         return Ok(permit);
     }
-    let members = Members::parse(&call.body).map_err(malformed)?;
+    let members = Members::parse(&call.body)?;
     let names: Vec<String> = match members.get("RequestItems") {
         Some(by_table) if call.operation == Operation::BatchGetItem => {
-            let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
+            let by_table = Members::parse(by_table.as_bytes())?;
             by_table.iter().map(|(name, _)| name.to_owned()).collect()
         }
-        _ => vec![table_name(&members)?.into_owned()],
+        _ => vec![members.table_name()?.into_owned()],
     };
     let given: Vec<&str> = names.iter().map(String::as_str).collect();
     let ids = proxy.confirm_tables(&decider.view, &given).await?;

@@ -544,8 +544,8 @@ fn seeds() -> u64 {
 fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
-        (Mistake::LeasesLastTooLong, 0),
-        (Mistake::SilenceIsConsent, 0),
+        (Mistake::LeasesLastTooLong, 2),
+        (Mistake::SilenceIsConsent, 2),
         (Mistake::SessionsBeginWithWhatWasHeld, 22),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),

@@ -1,4 +1,5 @@
-//! Answers: DynamoDB JSON in the native form (docs/internals/dax-protocol.md, "Response").
+//! Answers in the native form, made of DynamoDB JSON or of stored bytes
+//! (docs/internals/dax-protocol.md, "Response").
 
 mod batches;
 mod capacity;
@@ -7,30 +8,33 @@ mod items;
 mod metadata;
 mod pages;
 mod parts;
+mod stored;
 mod transactions;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use http::StatusCode;
 use stator_model::{ApiError, KeySchema};
 
-use super::NO_ERROR;
 use super::cbor::Writer;
 use super::lists::{AttributeList, AttributeLists, ListIds};
 use super::request::Paths;
 use crate::wire::{Members, MembersError};
 
 pub(crate) use self::error::encode_error;
+pub(super) use self::items::value_bytes;
 pub(crate) use self::metadata::{
     Endpoint, encode_endpoints, encode_key_schema, encode_list_id, encode_names,
 };
 pub(crate) use self::parts::{joined, next_part};
+pub(crate) use self::stored::{
+    AnswerItem, BatchPart, Consumed, batch_answer, item_answer, page_answer,
+};
 
 /// The form of an answer, which depends on the request.
 #[derive(Debug)]
 pub(crate) enum Shape {
-    /// GetItem; see [`Shape::whole_item`].
+    /// GetItem.
     Item { schema: KeySchema, paths: Paths },
     /// PutItem, DeleteItem, UpdateItem.
     Write { schema: KeySchema, attributes: Attributes },
@@ -56,22 +60,6 @@ pub(crate) enum Maps {
 }
 
 impl Maps {
-    /// Converts a cached GetItem answer, which has a definite-length map, to this encoding.
-    pub(crate) fn item_answer(self, definite: Bytes) -> Bytes {
-        match (self, definite.as_ref()) {
-            // The map has at most two entries, so its header is one byte.
-            (Self::Indefinite, [NO_ERROR, _header, entries @ ..]) => {
-                let mut writer = Writer::new();
-                writer.array(0);
-                writer.begin_map();
-                writer.raw(entries);
-                writer.end();
-                writer.finish().into()
-            }
-            _ => definite,
-        }
-    }
-
     fn begin(self, length: usize, writer: &mut Writer) {
         match self {
             Self::Definite => writer.map(length),
@@ -125,13 +113,6 @@ pub(super) type Written<T> = Result<T, Unreadable>;
 pub(crate) struct Encoded {
     pub(crate) bytes: Vec<u8>,
     pub(crate) new_lists: Vec<AttributeList>,
-}
-
-impl Shape {
-    /// The answer to a GetItem without a projection.
-    pub(crate) fn whole_item(schema: KeySchema) -> Self {
-        Self::Item { schema, paths: None }
-    }
 }
 
 /// The answer to a request of `shape`, for which the rest of the proxy has answered `status` and `json`.

@@ -186,7 +186,11 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new() -> Self {
-        Self { encoder: Encoder::new(Vec::with_capacity(256)) }
+        Self::with_capacity(256)
+    }
+
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { encoder: Encoder::new(Vec::with_capacity(bytes)) }
     }
 
     pub(super) fn finish(self) -> Vec<u8> {

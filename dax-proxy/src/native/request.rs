@@ -1,9 +1,10 @@
-//! Requests of clients, and their translation to DynamoDB JSON.
+//! Requests of clients: as typed reads for the caches, and as DynamoDB JSON for the store.
 
 mod batches;
 mod body;
 mod options;
 mod pages;
+mod reads;
 mod single;
 mod transactions;
 
@@ -16,12 +17,10 @@ use minicbor::data::Type;
 use smallvec::SmallVec;
 use stator_model::expression::DocumentPath;
 use stator_model::limits::BODY_SIZE_BYTES_MAX;
-use stator_model::{ApiError, ErrorCode, KeySchema, PrimaryKey};
+use stator_model::{ApiError, ErrorCode, KeySchema};
 
-use self::options::Options;
 use super::answer::Shape;
 use super::cbor::{Read, Reader, unreadable};
-use super::key::read_key_values;
 use super::lists::{AttributeLists, ListId};
 use super::method::Method;
 use super::scan::{Arguments, Frame};
@@ -160,19 +159,6 @@ impl DataRequest<'_> {
             Method::TransactWriteItems => transactions::transact_write_items(self, known),
             _ => Err(unreadable("not an operation on items")),
         }
-    }
-
-    /// The key of a GetItem that asks for a whole item, eventually consistent, and nothing else; `None` for any other
-    /// request.
-    pub(crate) fn whole_item(&self, schema: &KeySchema) -> Option<PrimaryKey> {
-        if self.method != Method::GetItem
-            || !Options::read(&mut self.argument(2)).ok()?.is_plain_read()
-        {
-            return None;
-        }
-        let key = self.argument(1).bytes().ok()?;
-        let (partition_key, sort_key) = read_key_values(schema, &key).ok()?;
-        schema.key_of_values(partition_key, sort_key).ok()
     }
 
     /// `place` counts from 0.

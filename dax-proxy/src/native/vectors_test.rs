@@ -1,6 +1,6 @@
 //! Byte vectors captured from published clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
 use stator_model::{KeySchema, ScalarType};
@@ -10,9 +10,12 @@ use super::key::tests::schema;
 use super::lists::tests::Given;
 use super::scan::Scanner;
 use super::{
-    AttributeList, Endpoint, Request, Translated, encode_endpoints, encode_key_schema,
-    encode_list_id, encode_names,
+    AnswerItem, AttributeList, Consumed, Endpoint, Layout, PackedItem, Packer, Request, Shape,
+    Translated, encode_endpoints, encode_key_schema, encode_list_id, encode_names, item_answer,
+    page_answer,
 };
+use crate::read::{CapacityMode, Projections, Target};
+use crate::wire::{ReadCapacity, parse_item};
 
 fn schemas() -> BTreeMap<String, KeySchema> {
     BTreeMap::from([
@@ -336,6 +339,62 @@ fn damaged_requests_are_refused_and_never_panic() {
                     request.translate(&schemas(), &lists()).ok();
                 }
             }
+        }
+    }
+}
+
+fn page_identity(hex: &str) -> Option<Vec<u8>> {
+    let bytes = hex::decode(hex).unwrap();
+    let frame = Scanner::default().request(&bytes).unwrap().unwrap();
+    let Request::Data(request) = Request::read(&frame, &bytes).unwrap() else { panic!("no data") };
+    match request.as_read(&Projections::default())?.target {
+        Target::Page(page) => page.identity,
+        Target::Items(_) => None,
+    }
+}
+
+#[test]
+fn every_option_that_changes_a_page_changes_its_identity() {
+    let scan = |options: &str| page_identity(&format!("013a6fc8309b4374626cbf{options}ff"));
+    let options = [
+        "", "004161", "094161", "0a4161", "0b4161", "0d01", "0d02", "0e00", "0f03", "1001", "1101",
+    ];
+    let mut identities: BTreeSet<_> = options.map(|options| scan(options).unwrap()).into();
+    for condition in ["f6", "4161", "4162"] {
+        identities.insert(page_identity(&format!("013a3781c2ae4374626c{condition}f6")).unwrap());
+    }
+    assert_eq!(identities.len(), options.len() + 3);
+    // Defaults, the capacity, and the caller's own placeholders.
+    assert_eq!(scan("02f40e01030105a0"), scan(""));
+    assert_eq!(scan("02f5"), None, "strongly consistent");
+}
+
+#[test]
+fn stored_bytes_give_the_answer_that_their_json_translates_to() {
+    let (schema, lists) = (schemas().remove("tbl").unwrap(), Given::default());
+    let json = r#"{"pk":{"S":"a"},"sk":{"N":"1"},"v":{"N":"2"}}"#;
+    let mut packer = Packer::new(&lists);
+    let (bytes, _) = packer.pack(&schema, &parse_item(json).unwrap()).unwrap();
+    let layout = Layout { schema: schema.clone(), names: packer.new_lists().remove(0).names };
+    let translated = |shape: &Shape, json: String, maps| {
+        encode_answer(shape, StatusCode::OK, json.as_bytes(), None, maps, &lists).bytes
+    };
+    for maps in [Maps::Definite, Maps::Indefinite] {
+        for mode in [CapacityMode::None, CapacityMode::Total, CapacityMode::Indexes] {
+            let consumed = Consumed { table: "tbl", capacity: ReadCapacity::of_size(1), mode };
+            let capacity = consumed.capacity.json(mode, "tbl").map(String::from_utf8);
+            let capacity = capacity.map_or_else(|| "null".to_owned(), Result::unwrap);
+            let item = AnswerItem::Whole(PackedItem { bytes: &bytes, layout: &layout });
+            for (item, json) in [(Some(item), json), (None, "null")] {
+                let shape = Shape::Item { schema: schema.clone(), paths: None };
+                let json = format!(r#"{{"Item":{json},"ConsumedCapacity":{capacity}}}"#);
+                assert_eq!(item_answer(item, consumed, maps), translated(&shape, json, maps));
+            }
+            let shape = Shape::Page { schema: schema.clone(), paths: None, index: false };
+            let page = format!(r#""Items":[{json}],"Count":1,"LastEvaluatedKey":{json}"#);
+            let stored = translated(&shape, format!("{{{page}}}"), Maps::Definite).into();
+            let json = format!(r#"{{{page},"ConsumedCapacity":{capacity}}}"#);
+            assert_eq!(page_answer(stored, consumed, maps), translated(&shape, json, maps));
         }
     }
 }

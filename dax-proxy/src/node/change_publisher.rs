@@ -1,5 +1,6 @@
 //! Sends what happens to the caches to others.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
@@ -49,7 +50,7 @@ impl Observer for ChangePublisher {
         let change = match item {
             Some(item) => CacheChange::Store {
                 key,
-                item: item.item_json().map(<[u8]>::to_vec),
+                item: item.item_json().map(Cow::into_owned),
                 age_millis: 0,
             },
             None => CacheChange::Drop { key },

@@ -1,5 +1,6 @@
 //! Carries out on this node what the primary sends.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +117,7 @@ impl Caches for LocalCaches {
         self.items.tell_held(&table, key, now, |item, age| {
             tell(&CacheChange::Store {
                 key: key.as_bytes().to_vec(),
-                item: item.item_json().map(<[u8]>::to_vec),
+                item: item.item_json().map(Cow::into_owned),
                 age_millis: age_millis(age),
             });
         });

@@ -1,36 +1,47 @@
 //! Whether the caches may serve a sender: see [`crate::access`].
 
-use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
+use std::sync::Arc;
+
+use stator_model::{ApiError, ErrorCode, Operation};
 use stator_policy::KeyKind;
 use tokio::time::Instant;
 
 use super::{Call, Proxy, handling};
-use crate::access::{Decider, Sender, View};
+use crate::access::{Access, Decider, Sender, View};
 use crate::answer::Answer;
 use crate::cache::TableId;
+use crate::read::ReadRequest;
 use crate::sidecar::Read;
+use crate::upstream::Table;
 use crate::wire::Members;
 
 impl Proxy {
-    /// Every read asks this before it looks into a cache or joins a fill. After `false`, it is passed on.
-    pub(super) async fn admits(&self, call: &Call, tables: &[&str], index: Option<&str>) -> bool {
-        self.exempts(&call.sender, tables) || Box::pin(self.authorizes(call, tables, index)).await
+    /// Every read asks this or [`Self::admits_at_once`] before it looks into a cache or joins a fill. After `false`, it is passed on.
+    pub(super) async fn admits(&self, call: &Call, request: &ReadRequest<'_>) -> bool {
+        let (tables, index) = (request.table_names(), request.index());
+        self.exempts(&call.sender, &tables) || Box::pin(self.authorizes(call, &tables, index)).await
     }
 
-    /// As [`Self::admits`], for a GetItem of a whole item. It never waits, so `false` is not final.
-    pub(crate) fn admits_item(&self, sender: &Sender, table: &str, item: &PrimaryKey) -> bool {
-        let operation = Operation::GetItem;
-        self.exempts(sender, &[table])
-            || match (sender, &self.feed_reader) {
-                (Sender::Pod { key, .. }, Some(feed)) => feed.permits.cover_tables(
-                    &Read { key, operation, tables: &[table], index: None },
-                    &self.tables,
-                ),
-                _ => self.decider(sender).is_some_and(|decider| {
-                    decider.allows_item(operation, table, item)
-                        && self.tables.is_confirmed(table, decider.view.received)
-                }),
-            }
+    /// As [`Self::admits`], by earlier decisions. It never waits, so `false` is not final. `tables` are those of the request.
+    pub(super) fn admits_at_once(
+        &self,
+        sender: &Sender,
+        request: &ReadRequest<'_>,
+        tables: &[Arc<Table>],
+    ) -> bool {
+        let (operation, names, index) = (request.operation, request.table_names(), request.index());
+        match (sender, &self.feed_reader) {
+            _ if self.exempts(sender, &names) => true,
+            (Sender::Pod { key, .. }, Some(feed)) => feed
+                .permits
+                .cover_tables(&Read { key, operation, tables: &names, index }, &self.tables),
+            (Sender::Client(requester), _) => names.iter().zip(tables).all(|(name, table)| {
+                let access = Access { operation, table: name, table_id: table.handle.id(), index };
+                let plain_key = || request.as_plain_get()?.1.decode(&table.key_schema);
+                self.policies.grants(requester, access, plain_key)
+            }),
+            _ => false,
+        }
     }
 
     pub(super) fn exempts(&self, sender: &Sender, tables: &[&str]) -> bool {
@@ -148,10 +159,13 @@ impl Proxy {
         if self.exempts(sender, tables) {
             return true;
         }
-        match self.decider(sender).filter(|decider| decider.allows_read(*operation, body)) {
-            Some(decider) => self.confirm_tables(&decider.view, tables).await.is_ok(),
-            None => false,
+        let decider = self.decider(sender).filter(|decider| decider.allows_read(*operation, body));
+        let (Some(decider), Sender::Client(requester)) = (decider, sender) else { return false };
+        let Ok(ids) = self.confirm_tables(&decider.view, tables).await else { return false };
+        for (table, table_id) in tables.iter().zip(ids) {
+            decider.remember(requester, Access { operation: *operation, table, table_id, index });
         }
+        true
     }
 
     /// The snapshot may lack a table that was created a moment ago.

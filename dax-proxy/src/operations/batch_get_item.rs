@@ -4,24 +4,24 @@
 //! another request is already fetching an item, this one waits for it, but only after its own fetch. So two batches
 //! never wait for each other.
 
-mod merge;
 mod request;
 
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
 
-use self::request::{BatchRequest, TablePart};
+use self::request::{BatchKey, BatchRequest, TablePart};
 use super::limits::Need;
+use super::reads::{ANSWER_BYTES_MAX, Content, Found, FoundItems, FoundPart};
 use super::shared_fills::Fetch;
-use super::write::required;
-use super::{Call, Proxy, malformed};
+use super::{Call, Proxy};
 use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, Flight, joined};
 use crate::cache::{Age, CachedItem, FillStart, FillTicket};
+use crate::read::ReadRequest;
 use crate::upstream::StoreAnswer;
-use crate::wire::{Members, ObjectWriter};
+use crate::wire::{Members, ObjectWriter, ReadCapacity, batch_parts, parse_read};
 
 /// How often a key is tried if the requests that fetch it go away. After this the key is answered as unprocessed.
 const ROUNDS_MAX: usize = 3;
@@ -42,67 +42,52 @@ enum KeyState {
 }
 
 impl Proxy {
-    pub(super) async fn batch_get_item(&self, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let by_table = required(&members, "RequestItems")?;
-        let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
-        let names: Vec<&str> = by_table.iter().map(|(name, _)| name).collect();
-        names.iter().copied().for_each(stator_kit::trace::record_table);
-        if !self.admits(call, &names, None).await {
-            return Ok(self.pass(call).await);
-        }
+    pub(super) async fn batch_get_item(
+        &self,
+        call: &Call,
+        asked: &ReadRequest<'_>,
+    ) -> Result<Found, Answer> {
+        let request = BatchRequest::read(self, asked, &call.body).await?;
+        // The store may have taken longer to describe a table than the right to serve hits lasts.
         let now = Instant::now();
-        if !self.may_hit(now) {
-            return self.batch_past_the_cache(call, &members, &by_table).await;
-        }
-        let Some(mut request) = BatchRequest::read(self, &members, &by_table, now).await? else {
-            return Ok(self.pass(call).await);
+        let mut request = match request {
+            Some(request) if self.may_hit(now) => request,
+            Some(_) if self.strong_fills => return Err(self.pass(&consistently(call)?).await),
+            _ => return Err(self.pass(call).await),
         };
         self.look_up(&mut request, now);
         let place = match outcome(&request) {
             CacheOutcome::Hit => None,
             _ => Some(self.place(call, Need::Fill).await?),
         };
-        let result = self.fill_and_answer(call, &mut request, now).await;
+        let fetched = self.fill(&call.sender.filling(), &mut request, now, &call.memory).await;
+        let found = fetched.map(|fetched| found(request, fetched));
         match place {
-            Some(place) => place.end_with_result(result),
-            None => result,
+            Some(place) => place.end_with_result(found),
+            None => found,
         }
     }
 
-    /// Answers a replica's BatchGetItem from the cache and the store. `None`: the request cannot be read.
-    pub(super) async fn batch_for_replica(&self, call: &Call) -> Option<Result<Answer, Answer>> {
-        let members = Members::parse(&call.body).ok()?;
-        let by_table = Members::parse(members.get("RequestItems")?.as_bytes()).ok()?;
-        let now = Instant::now();
-        let mut request = BatchRequest::read(self, &members, &by_table, now).await.ok()??;
-        Some(self.fill_and_answer(call, &mut request, now).await)
-    }
-
-    async fn fill_and_answer(
+    /// Finds a replica's items in the cache and the store. `None`: the request cannot be read.
+    pub(super) async fn batch_for_replica(
         &self,
         call: &Call,
-        request: &mut BatchRequest<'_>,
-        now: Instant,
-    ) -> Result<Answer, Answer> {
-        let first_answer = self.fill(&call.sender.filling(), request, now, &call.memory).await?;
-        call.memory.reserve(merge::cost_bytes(request)).await?;
-        merge::answer(request, first_answer.as_ref())
+        asked: &ReadRequest<'_>,
+    ) -> Option<Result<Found, Answer>> {
+        let mut request = BatchRequest::read(self, asked, &call.body).await.ok()??;
+        let sender = call.sender.filling();
+        let fetched = self.fill(&sender, &mut request, Instant::now(), &call.memory).await;
+        Some(fetched.map(|fetched| found(request, fetched)))
     }
 
     /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
     pub(super) async fn fill_batch(&self, body: &[u8], memory: &Reservation) -> Result<(), Answer> {
-        let members = Members::parse(body).map_err(malformed)?;
-        let by_table = required(&members, "RequestItems")?;
-        let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
-        let now = Instant::now();
-        if !self.may_hit(now) {
-            return Ok(());
-        }
-        let Some(mut request) = BatchRequest::read(self, &members, &by_table, now).await? else {
+        let asked = parse_read(Operation::BatchGetItem, body, &self.projections)?;
+        let Some(asked) = asked.filter(|_| self.may_hit(Instant::now())) else { return Ok(()) };
+        let Some(mut request) = BatchRequest::read(self, &asked, body).await? else {
             return Ok(());
         };
-        self.fill(&Sender::Itself, &mut request, now, memory).await?;
+        self.fill(&Sender::Itself, &mut request, Instant::now(), memory).await?;
         if let Some(cluster) = &self.cluster {
             let keys = request.cached.iter().flat_map(|part| &part.keys);
             keys.for_each(|key| cluster.tell_held(&key.cache_key));
@@ -139,53 +124,20 @@ impl Proxy {
         Ok(first_answer)
     }
 
-    /// No hit may be served: fetches everything, as consistently as fills do, and stores nothing.
-    async fn batch_past_the_cache(
-        &self,
-        call: &Call,
-        members: &Members<'_>,
-        by_table: &Members<'_>,
-    ) -> Result<Answer, Answer> {
-        if !self.strong_fills {
-            return Ok(self.pass(call).await);
-        }
-        let mut request_items = ObjectWriter::new();
-        for (table_name, keys) in by_table.iter() {
-            match Members::parse(keys.as_bytes()) {
-                Ok(keys) => {
-                    let strong = keys.with(&[("ConsistentRead", Some(b"true"))]);
-                    request_items.member(table_name, &strong);
-                }
-                // The store says what is wrong.
-                Err(_) => return Ok(self.pass(call).await),
-            }
-        }
-        let body = members.with(&[("RequestItems", Some(&request_items.finish()))]);
-        let call = Call { body: body.into(), ..call.clone() };
-        Ok(self.pass(&call).await)
-    }
-
     fn look_up(&self, request: &mut BatchRequest<'_>, now: Instant) {
         for part in &mut request.cached {
-            let mut hits = 0;
+            let mut misses = 0;
             for key in &mut part.keys {
-                if let Some(item) =
-                    self.items.lookup(&part.table.handle, key.cache_key.as_bytes(), now)
-                {
-                    key.state = KeyState::Hit(item);
-                    hits += 1;
+                match self.items.lookup(&part.table.handle, key.cache_key.as_bytes(), now) {
+                    Some(item) => key.state = KeyState::Hit(item),
+                    None => misses += 1,
                 }
             }
-            let (counters, misses) =
-                (&self.use_table(&part.table).counters, part.keys.len() as u64 - hits);
-            for (counter, count) in [
-                (&self.metrics.item_hits, hits),
-                (&counters.item_hits, hits),
-                (&self.metrics.item_misses, misses),
-                (&counters.item_misses, misses),
-            ] {
-                counter.inc_by(count);
-            }
+            let hits = part.keys.iter().filter_map(|key| match &key.state {
+                KeyState::Hit(item) => Some(item),
+                _ => None,
+            });
+            self.count_items(&part.table, hits, misses);
         }
     }
 
@@ -243,6 +195,40 @@ impl Proxy {
             None => Err(give_up(request, Failure::unreadable())),
         }
     }
+}
+
+/// Returns the same batch with every table read strongly consistently, as fills are. It serves while no hit may be served.
+fn consistently(call: &Call) -> Result<Call, Answer> {
+    let members = Members::parse(&call.body)?;
+    let mut request_items = ObjectWriter::new();
+    for (table_name, part) in batch_parts(&call.body)?.iter() {
+        let strong = Members::parse(part.as_bytes())?.with(&[("ConsistentRead", Some(b"true"))]);
+        request_items.member(table_name, &strong);
+    }
+    let body = members.with(&[("RequestItems", Some(&request_items.finish()))]);
+    Ok(Call { body: body.into(), ..call.clone() })
+}
+
+/// Returns the items that fit into an answer. `fetched` is the store's first answer.
+fn found(request: BatchRequest<'_>, fetched: Option<StoreAnswer>) -> Found {
+    let (outcome, mut room_bytes) = (outcome(&request), ANSWER_BYTES_MAX);
+    let part = |TablePart { table, keys, .. }| {
+        let mut consumed = ReadCapacity::default();
+        let item = |key: BatchKey| {
+            let is_fetched = matches!(key.state, KeyState::Fetched(_));
+            let (KeyState::Hit(item) | KeyState::Fetched(item)) = key.state else { return None };
+            room_bytes = room_bytes.checked_sub(item.json_bytes())?;
+            if is_fetched {
+                consumed.add(item.read_capacity());
+            }
+            Some(item)
+        };
+        let items = keys.into_iter().map(item).collect();
+        FoundPart { table, items, consumed }
+    };
+    let fetched = fetched.filter(|_| !request.passed.is_empty());
+    let parts = request.cached.into_iter().map(part).collect();
+    Found { outcome, content: Content::Items(FoundItems { parts, fetched }) }
 }
 
 /// Gives the store's items of one table to the keys that wait for them. If a key is neither in the answer nor

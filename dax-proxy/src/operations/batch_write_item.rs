@@ -10,8 +10,8 @@ use stator_model::operations::BatchWriteItemRequest;
 use stator_model::{ApiError, KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
-use super::write::{outcome_of_silence, required};
-use super::{Call, Proxy, item_key, malformed};
+use super::write::outcome_of_silence;
+use super::{Call, Proxy, item_key};
 use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket};
@@ -29,9 +29,9 @@ struct BatchWrite {
 
 impl Proxy {
     pub(super) async fn batch_write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let by_table = required(&members, "RequestItems")?;
-        let by_table = Members::parse(by_table.as_bytes()).map_err(malformed)?;
+        let members = Members::parse(&call.body)?;
+        let by_table = members.required("RequestItems")?;
+        let by_table = Members::parse(by_table.as_bytes())?;
         for (table_name, _) in by_table.iter() {
             stator_kit::trace::record_table(table_name);
         }
@@ -183,7 +183,7 @@ fn in_the_stores_words(body: &[u8], refusal: Answer) -> Answer {
 }
 
 fn write_of(schema: &KeySchema, request: &RawValue) -> Result<ReadWrite, Answer> {
-    let request = Members::parse(request.get().as_bytes()).map_err(malformed)?;
+    let request = Members::parse(request.get().as_bytes())?;
     let (kind, member, raw) = match (request.get("PutRequest"), request.get("DeleteRequest")) {
         (Some(put), None) => ("PutRequest", "Item", put),
         (None, Some(delete)) => ("DeleteRequest", "Key", delete),
@@ -195,8 +195,8 @@ fn write_of(schema: &KeySchema, request: &RawValue) -> Result<ReadWrite, Answer>
             .into());
         }
     };
-    let inner = Members::parse(raw.as_bytes()).map_err(malformed)?;
-    let attributes = parse_item(required(&inner, member)?)?;
+    let inner = Members::parse(raw.as_bytes())?;
+    let attributes = parse_item(inner.required(member)?)?;
     let json = item_json(&attributes);
     let (primary_key, image) = match member {
         "Item" => (schema.key_of_batch_item(&attributes)?, CachedItem::from_item_json(&json)),

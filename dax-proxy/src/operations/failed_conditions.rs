@@ -45,7 +45,7 @@ impl FailedCondition {
 
     /// Whether the store would have answered the same for the cached item.
     fn is_explained_by(&self, held: &CachedItem) -> bool {
-        let Ok(held) = held.item_json().map(parse_item_bytes).transpose() else {
+        let Ok(held) = held.item_json().map(|json| parse_item_bytes(&json)).transpose() else {
             return false;
         };
         match (&self.item, &self.condition) {

@@ -1,89 +1,86 @@
-//! GetItem over HTTP: answered from the item cache. After a miss, one consistent read fetches the whole item.
+//! GetItem after [`Proxy::hit`] has found nothing. After a miss, one consistent read fetches the whole item.
 
-use stator_model::{KeySchema, Operation, PrimaryKey};
+use std::sync::Arc;
+
+use stator_model::{Operation, PrimaryKey};
 use tokio::time::Instant;
 
-use super::item_lookup::{Entry, Lookup};
 use super::limits::Need;
-use super::projection::Projection;
+use super::reads::{Content, Found, FoundItems, FoundPart};
 use super::shared_fills::{Fetch, fill_of_table};
-use super::{Call, Proxy, item_key, malformed, table_name};
+use super::{Call, Proxy, item_key};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::{FillResult, joined};
-use crate::cache::{Age, CachedItem, FillStart};
+use crate::cache::{Age, CacheKey, CachedItem, FillStart};
 use crate::cluster::Fill;
-use crate::upstream::StoreAnswer;
-use crate::wire::{CapacityMode, Members, ObjectWriter, ReadCapacity, item_json, parse_item};
+use crate::read::ReadRequest;
+use crate::upstream::{StoreAnswer, Table};
+use crate::wire::{Members, ObjectWriter, ReadCapacity, item_json};
 
-/// Members that the cache understands. The store answers a request with others.
-const KNOWN: [&str; 6] = [
-    "TableName",
-    "Key",
-    "ConsistentRead",
-    "ProjectionExpression",
-    "ExpressionAttributeNames",
-    "ReturnConsumedCapacity",
-];
-
-/// What the answer depends on, beside the item.
-struct Shape<'a> {
-    table_name: &'a str,
-    projection: Projection,
-    capacity: CapacityMode,
+/// Where the cache keeps the item, or would keep it.
+struct Entry<'r> {
+    /// The table's name or ARN, as the request gives it.
+    name: &'r str,
+    table: Arc<Table>,
+    primary_key: PrimaryKey,
+    key: CacheKey,
 }
 
 impl Proxy {
-    pub(super) async fn get_item(&self, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let table_name = table_name(&members)?;
-        stator_kit::trace::record_table(&table_name);
-        // The store answers what the cache cannot, and refuses what is wrong. A read changes nothing.
-        let Some(shape) = Shape::of(&members, &table_name) else {
-            return Ok(self.pass(call).await);
+    pub(super) async fn get_item(
+        &self,
+        call: &Call,
+        request: &ReadRequest<'_>,
+    ) -> Result<Found, Answer> {
+        let Some(entry) = self.entry_of(request).await? else {
+            return Err(self.pass(call).await);
         };
-        if !self.admits(call, &[&table_name], None).await {
-            return Ok(self.pass(call).await);
+        // The store may have taken longer to describe the table than the right to serve hits lasts.
+        let now = Instant::now();
+        if !self.may_hit(now) {
+            let place = self.place(call, Need::Fill).await?;
+            let (result, _) = self.fetch_item(&entry, call).await;
+            return place.end_with_result(self.fetched(entry, result, CacheOutcome::Bypass));
         }
-        match self
-            .look_up_item(&table_name, Instant::now(), |schema| key_of(&members, schema))
-            .await?
-        {
-            Lookup::Hit(.., item) => shape.answer(&item, CacheOutcome::Hit),
-            Lookup::Miss(entry) => {
-                let place = self.place(call, Need::Fill).await?;
-                self.metrics.item_misses.inc();
-                self.use_table(&entry.table).counters.item_misses.inc();
-                let result = self.fill_item(&shape, &entry, call).await;
-                place.end_with_result(self.fetched(&shape, result, CacheOutcome::Miss))
-            }
-            Lookup::NoHits(entry) => {
-                let place = self.place(call, Need::Fill).await?;
-                let (result, _) = self.fetch_item(&shape, &entry, call).await;
-                place.end_with_result(self.fetched(&shape, result, CacheOutcome::Bypass))
-            }
-            Lookup::Unclear => Ok(self.pass(call).await),
+        if let Some(item) = self.items.lookup(&entry.table.handle, entry.key.as_bytes(), now) {
+            self.count_items(&entry.table, [&item], 0);
+            return Ok(found(entry.table, item, CacheOutcome::Hit));
         }
+        let place = self.place(call, Need::Fill).await?;
+        self.count_items(&entry.table, [], 1);
+        let result = self.fill_item(&entry, call).await;
+        place.end_with_result(self.fetched(entry, result, CacheOutcome::Miss))
     }
 
-    /// Answers a replica's GetItem from the cache or the store. `None`: the request names no item.
-    pub(super) async fn get_item_for_replica(&self, call: &Call) -> Option<Result<Answer, Answer>> {
-        let members = Members::parse(&call.body).ok()?;
-        let table_name = table_name(&members).ok()?;
-        let shape = Shape::of(&members, &table_name)?;
-        let table = self.known_table(&table_name, Instant::now()).await.ok()?;
-        let primary_key = key_of(&members, &table.key_schema)?;
-        let entry = Entry { key: item_key(table.handle.id(), &primary_key), table, primary_key };
-        let result = self.fill_item(&shape, &entry, call).await;
-        Some(self.fetched(&shape, result, CacheOutcome::Miss))
+    /// Finds a replica's item in the cache or the store. `None`: the request names no item.
+    pub(super) async fn get_item_for_replica(
+        &self,
+        call: &Call,
+        request: &ReadRequest<'_>,
+    ) -> Option<Result<Found, Answer>> {
+        let entry = self.entry_of(request).await.ok()??;
+        let result = self.fill_item(&entry, call).await;
+        Some(self.fetched(entry, result, CacheOutcome::Miss))
+    }
+
+    /// `None`: only the store can answer. It has no such table, or the request does not name one item of it.
+    async fn entry_of<'r>(
+        &self,
+        request: &'r ReadRequest<'_>,
+    ) -> Result<Option<Entry<'r>>, Answer> {
+        let [part] = request.parts() else { unreachable!("GetItem has one table") };
+        let Some(table) = self.table(&part.table, Instant::now()).await? else { return Ok(None) };
+        let primary_key = part.keys.first().and_then(|key| key.decode(&table.key_schema));
+        Ok(primary_key.map(|primary_key| Entry {
+            name: &part.table,
+            key: item_key(table.handle.id(), &primary_key),
+            table,
+            primary_key,
+        }))
     }
 
     /// Fetches an item and stores it, or waits for the request that already does.
-    async fn fill_item(
-        &self,
-        shape: &Shape<'_>,
-        entry: &Entry,
-        call: &Call,
-    ) -> FillResult<Failure> {
+    async fn fill_item(&self, entry: &Entry<'_>, call: &Call) -> FillResult<Failure> {
         let Entry { table, key, .. } = entry;
         loop {
             match self.items.start_fill(&table.handle, key, Instant::now()) {
@@ -96,7 +93,7 @@ impl Proxy {
                 }
                 FillStart::Lead(ticket) => {
                     let may_store = table.may_store();
-                    let (result, age) = self.fetch_item(shape, entry, call).await;
+                    let (result, age) = self.fetch_item(entry, call).await;
                     if result.as_ref().is_err_and(Failure::refuses_sender) {
                         return result;
                     }
@@ -111,35 +108,25 @@ impl Proxy {
         }
     }
 
-    /// The answer made of a fetched item, or of the store's refusal.
+    /// Returns the fetched item, or the store's refusal.
     fn fetched(
         &self,
-        shape: &Shape<'_>,
+        entry: Entry<'_>,
         result: FillResult<Failure>,
         outcome: CacheOutcome,
-    ) -> Result<Answer, Answer> {
-        match result {
-            Ok(item) => shape.answer(&item, outcome),
-            Err(failure) => {
-                if let Failure::Refused(answered) = &failure {
-                    self.note_error(shape.table_name, answered);
-                }
-                Err(failure.into())
-            }
+    ) -> Result<Found, Answer> {
+        if let Err(Failure::Refused(answered)) = &result {
+            self.note_error(entry.name, answered);
         }
+        Ok(found(entry.table, result?, outcome))
     }
 
     /// Reads the whole item from the primary or the store.
-    async fn fetch_item(
-        &self,
-        shape: &Shape<'_>,
-        entry: &Entry,
-        call: &Call,
-    ) -> (FillResult<Failure>, Age) {
+    async fn fetch_item(&self, entry: &Entry<'_>, call: &Call) -> (FillResult<Failure>, Age) {
         let key = item_json(&entry.primary_key.to_item(&entry.table.key_schema));
         let body = |is_strong| {
             let mut body = ObjectWriter::new();
-            body.text_member("TableName", shape.table_name);
+            body.text_member("TableName", entry.name);
             body.member("Key", &key);
             if is_strong {
                 body.member("ConsistentRead", b"true");
@@ -148,7 +135,7 @@ impl Proxy {
         };
         let sender = call.sender.filling();
         let fetch = Fetch { sender: &sender, operation: Operation::GetItem, memory: &call.memory };
-        let of_table = || fill_of_table(shape.table_name, &entry.table, [&entry.key]);
+        let of_table = || fill_of_table(entry.name, &entry.table, [&entry.key]);
         let fill = || Some(Fill { tables: vec![of_table()], body: body(false) });
         let (answered, age) = match Box::pin(self.fetch_from_primary(&fetch, fill)).await {
             Some(copied) => copied,
@@ -165,6 +152,15 @@ impl Proxy {
     }
 }
 
+fn found(table: Arc<Table>, item: CachedItem, outcome: CacheOutcome) -> Found {
+    let consumed = match outcome {
+        CacheOutcome::Hit => ReadCapacity::default(),
+        CacheOutcome::Miss | CacheOutcome::Bypass => item.read_capacity(),
+    };
+    let parts = [FoundPart { table, items: [Some(item)].into(), consumed }].into();
+    Found { outcome, content: Content::Items(FoundItems { parts, fetched: None }) }
+}
+
 /// The item in a member of the store's answer. Without the member there is no item.
 fn item_of_answer(answered: &StoreAnswer, member: &str) -> FillResult<Failure> {
     match Members::parse(&answered.body) {
@@ -173,44 +169,5 @@ fn item_of_answer(answered: &StoreAnswer, member: &str) -> FillResult<Failure> {
             None => CachedItem::Absent,
         }),
         Err(_) => Err(Failure::unreadable()),
-    }
-}
-
-/// The key of the item that the request asks for; `None` if it is not one of the table.
-fn key_of(members: &Members<'_>, schema: &KeySchema) -> Option<PrimaryKey> {
-    let key = parse_item(members.get("Key")?).ok()?;
-    schema.key_from_map(&key).ok()
-}
-
-impl<'a> Shape<'a> {
-    /// `None` if the cache cannot answer such a request.
-    fn of(members: &Members<'_>, table_name: &'a str) -> Option<Self> {
-        if members.is_true("ConsistentRead").unwrap_or(true) || !members.are_among(&KNOWN) {
-            return None;
-        }
-        let capacity = members.text("ReturnConsumedCapacity").ok()?;
-        Some(Self {
-            table_name,
-            projection: Projection::of(members).ok()?,
-            capacity: CapacityMode::from_text(capacity.as_deref())?,
-        })
-    }
-
-    fn answer(&self, item: &CachedItem, outcome: CacheOutcome) -> Result<Answer, Answer> {
-        if self.capacity == CapacityMode::None && self.projection.is_whole() {
-            return Ok(Answer::item(item, outcome));
-        }
-        let mut body = ObjectWriter::new();
-        if let Some(json) = item.item_json() {
-            body.member("Item", &self.projection.apply(json)?);
-        }
-        let consumed = match outcome {
-            CacheOutcome::Hit => ReadCapacity::default(),
-            CacheOutcome::Miss | CacheOutcome::Bypass => ReadCapacity::of_cached(item)?,
-        };
-        if let Some(consumed) = consumed.json(self.capacity, self.table_name) {
-            body.member("ConsumedCapacity", &consumed);
-        }
-        Ok(Answer::ok(body.finish(), outcome))
     }
 }

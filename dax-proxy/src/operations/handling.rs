@@ -8,12 +8,8 @@ use stator_model::{ApiError, ErrorCode, Operation};
 /// How an operation is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handling {
-    /// GetItem: answered from the item cache.
-    GetItem,
-    /// BatchGetItem: answered from the item cache, key by key.
-    BatchGetItem,
-    /// Query and Scan: answered from the query cache.
-    Page,
+    /// GetItem and BatchGetItem: answered from the item cache, key by key. Query and Scan: answered from the query cache.
+    Read,
     /// PutItem and DeleteItem: written through.
     WriteItem,
     /// UpdateItem: written through.
@@ -37,15 +33,13 @@ pub(crate) enum Handling {
 impl Handling {
     /// Whether the operation reads items and surely changes nothing, so that its answer may be dropped.
     pub(crate) fn only_reads(self) -> bool {
-        matches!(self, Self::GetItem | Self::BatchGetItem | Self::Page | Self::TransactGetItems)
+        matches!(self, Self::Read | Self::TransactGetItems)
     }
 
     pub(crate) fn of(operation: Operation) -> Self {
         use Operation as O;
         match operation {
-            O::GetItem => Self::GetItem,
-            O::BatchGetItem => Self::BatchGetItem,
-            O::Query | O::Scan => Self::Page,
+            O::GetItem | O::BatchGetItem | O::Query | O::Scan => Self::Read,
             O::PutItem | O::DeleteItem => Self::WriteItem,
             O::UpdateItem => Self::UpdateItem,
             O::BatchWriteItem => Self::BatchWriteItem,
@@ -120,12 +114,7 @@ impl Handling {
             | Self::Statements
             | Self::TransactWriteItems
             | Self::PassAndDrop => true,
-            Self::GetItem
-            | Self::BatchGetItem
-            | Self::Page
-            | Self::TransactGetItems
-            | Self::Pass
-            | Self::Refuse => false,
+            Self::Read | Self::TransactGetItems | Self::Pass | Self::Refuse => false,
         }
     }
 }

@@ -47,6 +47,7 @@ fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
         settings: TableSettings::default(),
         limits: Limits::new(1, false, Default::default()),
         stalls: Arc::default(),
+        projections: Default::default(),
         lease_table: None,
     })
 }

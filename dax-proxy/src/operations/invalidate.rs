@@ -3,7 +3,7 @@
 use stator_model::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
-use super::{Call, Proxy, item_key, malformed, table_name};
+use super::{Call, Proxy, item_key};
 use crate::answer::Answer;
 use crate::cluster::CacheChange;
 use crate::wire::{Members, parse_item};
@@ -22,8 +22,8 @@ impl Proxy {
             let denial = ApiError::new(ErrorCode::AccessDeniedException, denial);
             return Err(self.auditor.refuse(&call.sender, "InvalidateCache", &denial));
         }
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let table = self.known_table(&table_name(&members)?, Instant::now()).await?;
+        let members = Members::parse(&call.body)?;
+        let table = self.known_table(&members.table_name()?, Instant::now()).await?;
         let id = table.handle.id();
         let key = members.get("Key").map(|key| table.key_schema.key_from_map(&parse_item(key)?));
         let key = key.transpose()?.map(|key| item_key(id, &key));

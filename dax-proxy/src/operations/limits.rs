@@ -67,10 +67,9 @@ impl StoreTicket {
         answer
     }
 
-    /// As [`Self::end_with`], for an operation whose errors are answers, too.
-    pub(super) fn end_with_result(self, result: Result<Answer, Answer>) -> Result<Answer, Answer> {
-        let (Ok(answer) | Err(answer)) = &result;
-        self.end(outcome_of(answer));
+    /// As [`Self::end_with`], for a read that has found something, or else has an answer.
+    pub(super) fn end_with_result<T>(self, result: Result<T, Answer>) -> Result<T, Answer> {
+        self.end(result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered));
         result
     }
 

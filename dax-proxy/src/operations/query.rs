@@ -9,83 +9,99 @@ use tokio::time::Instant;
 
 use super::limits::Need;
 use super::page_plan::Source;
-use super::{Call, Proxy, malformed, table_name};
+use super::reads::{Content, Found};
+use super::{Call, Proxy};
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::item_cache::joined;
 use crate::cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
-use crate::metrics::Pages;
+use crate::read::TablePage;
 use crate::upstream::{AnswerMemory, StoreAnswer, Table};
-use crate::wire::{CapacityMode, Members, ReadCapacity, normalised};
+use crate::wire::{Members, ReadCapacity};
 
 /// A Query or Scan that the cache cannot answer from a stored page.
 struct Miss<'a> {
     call: &'a Call,
-    members: &'a Members<'a>,
-    table_name: &'a str,
+    asked: &'a TablePage<'a>,
     table: &'a Table,
-    capacity: CapacityMode,
     /// Where its page is stored, and for how long. `None` if it is not.
     entry: Option<(&'a Arc<QueryCache<Failure>>, &'a CacheKey, Duration)>,
 }
 
 impl Proxy {
-    pub(super) async fn query(&self, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let table_name = table_name(&members)?;
-        stator_kit::trace::record_table(&table_name);
+    /// Returns the stored page, and counts the hit. The sender must be admitted, and this node may serve hits.
+    pub(super) fn held_page(
+        &self,
+        operation: Operation,
+        asked: &TablePage<'_>,
+        table: &Table,
+        now: Instant,
+    ) -> Option<QueryPage> {
+        let (queries, in_use) = (self.queries.as_ref()?, self.use_table(table));
+        let (identity, ttl) = (asked.identity.as_ref()?, in_use.query_ttl?);
+        let look_up = |key: &[u8]| queries.lookup(&table.handle, key, ttl, now);
+        let page = CacheKey::borrowed(table.handle.id(), |out| out.extend(identity), look_up)?;
+        self.metrics.page_hit(operation);
+        in_use.counters.page_hits.inc();
+        in_use.counters.page_units_saved.inc_by(ReadCapacity::of_size(page.body.len()).units());
+        Some(page)
+    }
 
-        let capacity = members.text("ReturnConsumedCapacity").ok();
-        let capacity = capacity.and_then(|text| CapacityMode::from_text(text.as_deref()));
-        let (Some(capacity), Ok(false)) = (capacity, members.is_true("ConsistentRead")) else {
-            return Ok(self.pass(call).await);
-        };
-        let is_admitted = self.admits(call, &[&table_name], members.get("IndexName")).await;
-        let now = Instant::now();
-        let queries = self.queries.as_ref().filter(|_| is_admitted && self.may_hit(now));
-        // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
-        if queries.is_none() && !self.settings.fresh_queries {
-            return Ok(self.pass(call).await);
+    /// Stores the native encoding of a page that was found.
+    pub(crate) fn keep_native(
+        &self,
+        asked: &TablePage<'_>,
+        table: &Table,
+        page: &QueryPage,
+        native: &[u8],
+    ) {
+        if let (Some(queries), Some(key)) = (&self.queries, page_key(asked, table)) {
+            queries.add_native(key, page, native);
         }
-        let Some(table) = self.table(&table_name, now).await? else {
-            return Ok(self.pass(call).await);
+    }
+
+    pub(super) async fn query(
+        &self,
+        call: &Call,
+        asked: &TablePage<'_>,
+        is_admitted: bool,
+    ) -> Result<Found, Answer> {
+        let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.may_hit(now));
+        // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
+        if queries(Instant::now()).is_none() && !self.settings.fresh_queries {
+            return Err(self.pass(call).await);
+        }
+        let Some(table) = self.table(&asked.table, Instant::now()).await? else {
+            return Err(self.pass(call).await);
         };
-        let mut readable = Some(());
-        let key = CacheKey::new(table.handle.id(), |out| {
-            readable = normalised(call.operation, &members, out);
-        });
-        let in_use = self.use_table(&table);
+        // The store may have taken longer to describe the table than the right to serve hits lasts.
+        let now = Instant::now();
+        let (key, in_use) = (page_key(asked, &table), self.use_table(&table));
         let entry =
-            readable.and(queries).zip(in_use.query_ttl).map(|(queries, ttl)| (queries, &key, ttl));
-        if let Some((queries, key, ttl)) = entry {
-            let pages = match call.operation {
-                Operation::Scan => Pages::Scan,
-                _ => Pages::Query,
-            };
-            if let Some(page) = queries.lookup(&table.handle, key.as_bytes(), ttl, now) {
-                self.metrics.page_hit(pages);
-                in_use.counters.page_hits.inc();
-                return Ok(answer(&page, capacity, &table_name, CacheOutcome::Hit));
+            queries(now).and_then(|queries| Some((queries, key.as_ref()?, in_use.query_ttl?)));
+        if entry.is_some() {
+            if let Some(page) = self.held_page(call.operation, asked, &table, now) {
+                return Ok(Found {
+                    outcome: CacheOutcome::Hit,
+                    content: Content::Page(table, page),
+                });
             }
-            self.metrics.page_miss(pages);
+            self.metrics.page_miss(call.operation);
             in_use.counters.page_misses.inc();
         }
         let place = self.place(call, Need::Fill).await?;
-        let miss = Miss {
-            call,
-            members: &members,
-            table_name: &table_name,
-            table: &table,
-            capacity,
-            entry,
-        };
-        place.end_with_result(Box::pin(self.fill_page(&miss)).await)
+        let miss = Miss { call, asked, table: &table, entry };
+        let page = place.end_with_result(Box::pin(self.fill_page(&miss)).await)?;
+        Ok(Found { outcome: CacheOutcome::Miss, content: Content::Page(table, page) })
     }
 
     /// Fetches a page and stores it, or waits for the request that already does.
-    async fn fill_page(&self, miss: &Miss<'_>) -> Result<Answer, Answer> {
-        let Miss { call, members, table_name, table, capacity, entry } = *miss;
-        let (mode, index) = (self.page_mode(), members.text("IndexName").ok().flatten());
-        let mut plan = mode.plan(|| Source::of(call, table, index.as_deref()));
+    ///
+    /// # Errors
+    /// The store's answer to this request, which has the capacity that it has consumed.
+    async fn fill_page(&self, miss: &Miss<'_>) -> Result<QueryPage, Answer> {
+        let Miss { call, asked, table, entry } = *miss;
+        let (mode, index) = (self.page_mode(), asked.index.as_deref());
+        let mut plan = mode.plan(|| Source::of(call, table, index));
         let mut has_refused_strong = false;
         loop {
             let start = entry.map(|(queries, key, ttl)| {
@@ -94,18 +110,14 @@ impl Proxy {
             let ticket = match start {
                 None => None,
                 Some(PageFillStart::Lead(ticket)) => Some(ticket),
-                Some(PageFillStart::Hit(page)) => {
-                    return Ok(answer(&page, capacity, table_name, CacheOutcome::Miss));
-                }
+                Some(PageFillStart::Hit(page)) => return Ok(page),
                 Some(PageFillStart::Join(flight)) => match joined(flight).await {
-                    Some(page) => {
-                        return Ok(answer(&page?, capacity, table_name, CacheOutcome::Miss));
-                    }
+                    Some(page) => return Ok(page?),
                     None => continue,
                 },
             };
             let answered = self.read_page(miss, plan.is_strong).await;
-            match (&answered, &index) {
+            match (&answered, index) {
                 (Err(failure), _) if failure.refuses_sender() => {
                     return Err(failure.clone().into());
                 }
@@ -120,13 +132,13 @@ impl Proxy {
                 _ => {}
             }
             let Some(ticket) = ticket else {
-                return Ok(Answer::passed(answered?, CacheOutcome::Bypass));
+                return Err(Answer::passed(answered?, CacheOutcome::Bypass));
             };
             let page = answered
                 .clone()
                 .and_then(|answered| page_of(&answered.body).ok_or_else(Failure::unreadable));
             ticket.finish(page.clone(), Instant::now());
-            return Ok(Answer::passed(page.and(answered)?, CacheOutcome::Miss));
+            return Err(Answer::passed(page.and(answered)?, CacheOutcome::Miss));
         }
     }
 
@@ -134,13 +146,16 @@ impl Proxy {
     async fn read_page(&self, miss: &Miss<'_>, is_strong: bool) -> Result<StoreAnswer, Failure> {
         let Call { sender, operation, body, memory, .. } = miss.call;
         let body = match is_strong {
-            true => miss.members.with(&[("ConsistentRead", Some(b"true"))]).into(),
+            true => {
+                let members = Members::parse(body).expect("the request was parsed or translated");
+                members.with(&[("ConsistentRead", Some(b"true"))]).into()
+            }
             false => body.clone(),
         };
         let answered =
             self.upstream.call_within(sender, *operation, body, AnswerMemory::Read(memory));
         let answered = answered.await.map_err(Failure::Upstream)?;
-        self.note_error(miss.table_name, &answered);
+        self.note_error(&miss.asked.table, &answered);
         match answered.is_success() {
             true => Ok(answered),
             false => Err(Failure::Refused(answered)),
@@ -158,24 +173,9 @@ fn page_of(body: &Bytes) -> Option<QueryPage> {
     }))
 }
 
-/// The answer to a request that has fetched nothing, and so has consumed nothing.
-fn answer(
-    page: &QueryPage,
-    capacity: CapacityMode,
-    table_name: &str,
-    outcome: CacheOutcome,
-) -> Answer {
-    let body = page.body.clone();
-    let Some(consumed) = ReadCapacity::default().json(capacity, table_name) else {
-        return Answer { crc32: Some(page.crc32), ..Answer::ok(body, outcome) };
-    };
-    // A page is an object with at least a Count: see `page_of`.
-    let mut with_capacity = body.to_vec();
-    while with_capacity.pop().is_some_and(|last| last != b'}') {}
-    with_capacity.extend_from_slice(b",\"ConsumedCapacity\":");
-    with_capacity.extend_from_slice(&consumed);
-    with_capacity.push(b'}');
-    Answer::ok(with_capacity, outcome)
+fn page_key(asked: &TablePage<'_>, table: &Table) -> Option<CacheKey> {
+    let identity = asked.identity.as_ref()?;
+    Some(CacheKey::new(table.handle.id(), |out| out.extend(identity)))
 }
 
 #[cfg(test)]

@@ -12,13 +12,14 @@ use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
 
-use super::{Call, Proxy};
+use super::{Call, Proxy, json_reads};
 use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{Age, CacheKey};
 use crate::cluster::{Fill, FillOfTable, Filled, Purpose};
 use crate::message::{decode, encode};
 use crate::upstream::{AnswerMemory, StoreAnswer, Table};
+use crate::wire::parse_read;
 
 /// A read of whole items.
 pub(super) struct Fetch<'a> {
@@ -86,10 +87,15 @@ impl Proxy {
             }
         }
         let call = Call { body: body.into(), ..call };
-        let (Ok(answer) | Err(answer)) = match call.operation {
-            Operation::GetItem => self.get_item_for_replica(&call).await?,
-            Operation::BatchGetItem => self.batch_for_replica(&call).await?,
+        let request = parse_read(call.operation, &call.body, &self.projections).ok()??;
+        let found = match call.operation {
+            Operation::GetItem => self.get_item_for_replica(&call, &request).await?,
+            Operation::BatchGetItem => self.batch_for_replica(&call, &request).await?,
             _ => return None,
+        };
+        let (Ok(answer) | Err(answer)) = match found {
+            Ok(found) => json_reads::answer(&call, &request, found).await,
+            Err(refusal) => Err(refusal),
         };
         // A name may have come to stand for another table meanwhile.
         for part in &tables {

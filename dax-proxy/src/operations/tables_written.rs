@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::keyed_writes::Target;
 use super::write::is_refused;
-use super::{Call, Proxy, malformed, record_table, statements};
+use super::{Call, Proxy, record_table, statements};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::TableId;
 use crate::cluster::CacheChange;
@@ -83,7 +83,7 @@ enum Dropped {
 
 impl Proxy {
     pub(super) async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
+        let members = Members::parse(&call.body)?;
         record_table(&members);
         match self.targets_of_update(call.operation, &members).await {
             Some(targets) => self.write_targets(call, targets).await,

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::updated_new::UpdatedNew;
-use super::write::{OnSuccess, Write, in_item_write, required};
-use super::{Call, Proxy, malformed, table_name};
+use super::write::{OnSuccess, Write, in_item_write};
+use super::{Call, Proxy};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::upstream::StoreAnswer;
@@ -33,13 +33,13 @@ enum Derive {
 
 impl Proxy {
     pub(super) async fn update_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let table_name = table_name(&members)?;
+        let members = Members::parse(&call.body)?;
+        let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {
             return self.write_unknown_table(call).await;
         };
-        let key = parse_item(required(&members, "Key")?).map_err(in_item_write)?;
+        let key = parse_item(members.required("Key")?).map_err(in_item_write)?;
         let primary_key = table.key_schema.key_from_map(&key).map_err(in_item_write)?;
         // The key as the proxy has read it.
         let key = item_json(&key);

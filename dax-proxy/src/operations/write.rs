@@ -8,7 +8,7 @@ use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::failed_conditions::FailedCondition;
-use super::{Call, Proxy, item_key, malformed, table_name};
+use super::{Call, Proxy, item_key};
 use crate::answer::{Answer, CacheOutcome, throttled};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::cluster::CacheChange;
@@ -29,8 +29,8 @@ pub(super) struct Write {
 
 impl Proxy {
     pub(super) async fn write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body).map_err(malformed)?;
-        let table_name = table_name(&members)?;
+        let members = Members::parse(&call.body)?;
+        let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {
             return self.write_unknown_table(call).await;
@@ -38,7 +38,7 @@ impl Proxy {
         let puts = call.operation == Operation::PutItem;
         let member = if puts { "Item" } else { "Key" };
         // The store would refuse items without a valid key, too, so they are not sent.
-        let attributes = parse_item(required(&members, member)?).map_err(in_item_write)?;
+        let attributes = parse_item(members.required(member)?).map_err(in_item_write)?;
         let primary_key = match puts {
             true => table.key_schema.key_of_item(&attributes),
             false => table.key_schema.key_from_map(&attributes),
@@ -196,21 +196,6 @@ pub(super) fn outcome_of_silence(error: UpstreamError) -> WriteOutcome {
         UpstreamError::NotSent | UpstreamError::Busy => WriteOutcome::NotExecuted,
         UpstreamError::Lost | UpstreamError::NoMemory => WriteOutcome::Unknown,
     }
-}
-
-/// A member that the request must have.
-pub(super) fn required<'a>(members: &Members<'a>, name: &str) -> Result<&'a str, Answer> {
-    members.get(name).ok_or_else(|| {
-        let mut path = name.to_owned();
-        if let Some(first) = path.get_mut(..1) {
-            first.make_ascii_lowercase();
-        }
-        ApiError::validation(format!(
-            "1 validation error detected: Value null at '{path}' failed to satisfy constraint: \
-             Member must not be null"
-        ))
-        .into()
-    })
 }
 
 /// PutItem, UpdateItem and DeleteItem have their own words for some errors.

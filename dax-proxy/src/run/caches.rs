@@ -192,6 +192,7 @@ impl Caches {
             policies,
             auditor,
             tasks: base.tasks.clone(),
+            projections: Default::default(),
             settings: TableSettings {
                 query_ttl: options.query_ttl,
                 item_ttls: options.item_ttls.clone(),

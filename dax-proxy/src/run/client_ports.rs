@@ -40,6 +40,8 @@ impl ClientPorts {
         Self {
             http: Arc::new(HttpService { clients: Arc::clone(&clients), sidecars }),
             native: Arc::new(NativeService {
+                projections: Default::default(),
+                layouts: Default::default(),
                 clients,
                 lists: native.lists,
                 node_id: native.node_id,

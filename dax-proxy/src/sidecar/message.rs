@@ -138,7 +138,7 @@ impl Question {
 impl Image {
     pub(crate) fn of(item: &CachedItem) -> Self {
         match item.item_json() {
-            Some(json) => Self::Hash(xxh3_128(json).to_be_bytes()),
+            Some(json) => Self::Hash(xxh3_128(&json).to_be_bytes()),
             None => Self::Absent,
         }
     }

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use parking_lot::RwLock;
 use stator_audit::Session;
+use stator_client::{query, xml};
 use stator_kit::sigv4::{AccessKey, FoundKey, Keys, Secret, SigV4Error};
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
@@ -116,18 +117,14 @@ impl PodKeys {
         let read = tasks.spawn_blocking("read token", move || text::read(&path, TOKEN_BYTES_MAX));
         let token = read.await.map_err(|_| "the sidecar is stopping")?;
         let token = token.map_err(|problem| format!("{} {problem}", role.token_file.display()))?;
-        let form = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs([
-                ("Action", ACTION),
-                ("Version", "2011-06-15"),
-                ("RoleArn", &role.arn),
-                ("RoleSessionName", "stator-sidecar"),
-                ("WebIdentityToken", token.trim()),
-            ])
-            .finish();
+        let members = [
+            ("RoleArn", role.arn.as_str()),
+            ("RoleSessionName", "stator-sidecar"),
+            ("WebIdentityToken", token.trim()),
+        ];
         let answer = self
             .upstream
-            .call_unsigned(form.into())
+            .call_unsigned(query::form(ACTION, "2011-06-15", &members))
             .await
             .map_err(|_| "the cluster does not answer")?;
         self.session_in(&answer.body, role).ok_or_else(|| {
@@ -174,8 +171,6 @@ impl Keys for PodKeys {
     }
 }
 
-/// Credentials and ARNs have no character that XML escapes.
-fn element(xml: &[u8], name: &str) -> Option<String> {
-    let (_, rest) = str::from_utf8(xml).ok()?.split_once(&format!("<{name}>"))?;
-    Some(rest.split_once('<')?.0.to_owned())
+fn element(answer: &[u8], name: &str) -> Option<String> {
+    xml::text(str::from_utf8(answer).ok()?, name)
 }

@@ -316,7 +316,7 @@ fn says_the_same(held: &CachedItem, change: &ItemChange) -> bool {
     match (held.item_json(), &change.image) {
         (None, None) => change.removed,
         (Some(held), Some(image)) => {
-            parse_item_bytes(held).is_ok_and(|held| items_data_equal(&held, image))
+            parse_item_bytes(&held).is_ok_and(|held| items_data_equal(&held, image))
         }
         (None, Some(_)) | (Some(_), None) => false,
     }

@@ -3,60 +3,28 @@
 //! A hit consumes 0 units (docs/internals/dynamodb.md, "DAX behaviour"). After a miss, the client is charged for its
 //! own, eventually consistent read, whatever the fill has cost.
 
-use stator_model::{ApiError, item_size_bytes};
-
-use super::item::parse_item_bytes;
 use super::members::ObjectWriter;
-use crate::cache::CachedItem;
+use crate::read::CapacityMode;
 
-/// `ReturnConsumedCapacity`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CapacityMode {
-    None,
-    Total,
-    /// As `TOTAL`, and with `Table: {CapacityUnits}`.
-    Indexes,
-}
-
-impl CapacityMode {
-    /// Reads the request's text, whose default is `NONE`. `None` for text that is not in the enum.
-    pub(crate) fn from_text(text: Option<&str>) -> Option<Self> {
-        match text {
-            None | Some("NONE") => Some(Self::None),
-            Some("TOTAL") => Some(Self::Total),
-            Some("INDEXES") => Some(Self::Indexes),
-            Some(_) => None,
-        }
-    }
-}
-
+/// The read units of eventually consistent reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ReadCapacity {
-    half_units: u64,
+    pub(crate) half_units: u32,
 }
 
 impl ReadCapacity {
-    /// An eventually consistent read of an item of `item_size_bytes` (0: there is no item): half a unit for each 4 KB
+    /// The bytes that half a unit covers.
+    pub(crate) const BLOCK_BYTES: usize = 4_096;
+
+    /// An eventually consistent read of `size_bytes` (0: there is no item): half a unit for each 4 KB
     /// or part of it, and at least one half (docs/internals/dynamodb.md, "Capacity units").
-    pub(crate) fn of_item(item_size_bytes: usize) -> Self {
-        let half_units = u64::try_from(item_size_bytes.div_ceil(4_096)).unwrap_or(u64::MAX).max(1);
-        Self { half_units }
+    pub(crate) fn of_size(size_bytes: usize) -> Self {
+        let half_units = u32::try_from(size_bytes.div_ceil(Self::BLOCK_BYTES)).unwrap_or(u32::MAX);
+        Self { half_units: half_units.max(1) }
     }
 
-    /// The same for an item in the cache.
-    ///
-    /// # Errors
-    /// The item's JSON, which comes from the store, cannot be read.
-    pub(crate) fn of_cached(item: &CachedItem) -> Result<Self, ApiError> {
-        let size = match item.item_json() {
-            Some(json) => {
-                let item = parse_item_bytes(json)
-                    .map_err(|_| ApiError::internal("The item cannot be read."))?;
-                item_size_bytes(&item)
-            }
-            None => 0,
-        };
-        Ok(Self::of_item(size))
+    pub(crate) fn units(self) -> f64 {
+        f64::from(self.half_units) / 2.0
     }
 
     pub(crate) fn add(&mut self, other: Self) {
@@ -65,17 +33,16 @@ impl ReadCapacity {
 
     /// The JSON object, with the table's name as the request has it; `None` in mode `NONE`.
     pub(crate) fn json(self, mode: CapacityMode, table_name: &str) -> Option<Vec<u8>> {
+        if mode == CapacityMode::None {
+            return None;
+        }
         let units =
             format!("{}.{}", self.half_units / 2, if self.half_units % 2 == 1 { 5 } else { 0 });
         let mut writer = ObjectWriter::new();
         writer.text_member("TableName", table_name);
         writer.member("CapacityUnits", units.as_bytes());
-        match mode {
-            CapacityMode::None => return None,
-            CapacityMode::Total => {}
-            CapacityMode::Indexes => {
-                writer.member("Table", format!("{{\"CapacityUnits\":{units}}}").as_bytes());
-            }
+        if mode == CapacityMode::Indexes {
+            writer.member("Table", format!("{{\"CapacityUnits\":{units}}}").as_bytes());
         }
         Some(writer.finish())
     }
@@ -98,17 +65,17 @@ mod tests {
             r#"{"TableName":"t","CapacityUnits":0.0}"#,
         );
         check(
-            ReadCapacity::of_item(0),
+            ReadCapacity::of_size(0),
             CapacityMode::Total,
             r#"{"TableName":"t","CapacityUnits":0.5}"#,
         );
         check(
-            ReadCapacity::of_item(4_096),
+            ReadCapacity::of_size(4_096),
             CapacityMode::Total,
             r#"{"TableName":"t","CapacityUnits":0.5}"#,
         );
-        let mut two = ReadCapacity::of_item(4_097);
-        two.add(ReadCapacity::of_item(1));
+        let mut two = ReadCapacity::of_size(4_097);
+        two.add(ReadCapacity::of_size(1));
         check(
             two,
             CapacityMode::Indexes,

@@ -2,10 +2,13 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::marker::PhantomData;
 
 use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use stator_model::{ApiError, ErrorCode};
 
 /// Most members of one object. The largest request of the API has under 30.
 const MEMBERS_MAX: usize = 256;
@@ -28,10 +31,35 @@ pub(crate) enum MembersError {
     WrongType,
 }
 
+/// A body that cannot be read is not sent to the store, because nobody knows what it would change.
+impl From<MembersError> for ApiError {
+    fn from(error: MembersError) -> Self {
+        match error {
+            MembersError::Malformed => Self::without_message(ErrorCode::SerializationException),
+            MembersError::WrongType => Self::serialization("Unexpected value type in payload"),
+        }
+    }
+}
+
+/// Returns the store's refusal of a request that lacks the member `name`.
+fn missing(name: &str) -> ApiError {
+    let mut path = name.to_owned();
+    if let Some(first) = path.get_mut(..1) {
+        first.make_ascii_lowercase();
+    }
+    ApiError::validation(format!(
+        "1 validation error detected: Value null at '{path}' failed to satisfy constraint: \
+         Member must not be null"
+    ))
+}
+
 impl<'a> Members<'a> {
     /// Cuts an object into members. The syntax of values is checked without recursion.
     pub(crate) fn parse(json: &'a [u8]) -> Result<Self, MembersError> {
-        serde_json::from_slice(json).map_err(|_| MembersError::Malformed)
+        // With a text, serde need not check each member for UTF-8 again.
+        let text = str::from_utf8(json).map_err(|_| MembersError::Malformed)?;
+        let Object(members) = serde_json::from_str(text).map_err(|_| MembersError::Malformed)?;
+        Ok(Self { members })
     }
 
     /// The raw value of a member. `null` counts as absent, as it does in DynamoDB.
@@ -39,6 +67,16 @@ impl<'a> Members<'a> {
         let raw =
             self.members.iter().find(|(member, _)| member == name).map(|(_, raw)| raw.get())?;
         (raw != "null").then_some(raw)
+    }
+
+    /// The raw value of a member that the request must have.
+    pub(crate) fn required(&self, name: &str) -> Result<&'a str, ApiError> {
+        self.get(name).ok_or_else(|| missing(name))
+    }
+
+    /// The table that the request names. Every operation on one table must name it.
+    pub(crate) fn table_name(&self) -> Result<Cow<'a, str>, ApiError> {
+        self.text("TableName")?.ok_or_else(|| missing("TableName"))
     }
 
     /// A member that is a string.
@@ -70,17 +108,15 @@ impl<'a> Members<'a> {
 
     /// The object with some members replaced, added or (`None`) left out.
     pub(crate) fn with(&self, changes: &[(&str, Option<&[u8]>)]) -> Vec<u8> {
-        let mut writer = ObjectWriter::new();
-        for (name, raw) in self.iter() {
-            if !changes.iter().any(|(changed, _)| *changed == name) {
-                writer.member(name, raw.as_bytes());
-            }
-        }
-        for (name, raw) in changes {
-            if let Some(raw) = raw {
-                writer.member(name, raw);
-            }
-        }
+        let members = || {
+            let kept =
+                self.iter().filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+            let new = changes.iter().filter_map(|(name, raw)| Some((*name, (*raw)?)));
+            kept.map(|(name, raw)| (name, raw.as_bytes())).chain(new)
+        };
+        let length: usize = members().map(|(name, raw)| name.len() + raw.len() + 4).sum();
+        let mut writer = ObjectWriter::with_capacity(length + 1);
+        members().for_each(|(name, raw)| writer.member(name, raw));
         writer.finish()
     }
 }
@@ -92,7 +128,11 @@ pub(crate) struct ObjectWriter {
 
 impl ObjectWriter {
     pub(crate) fn new() -> Self {
-        let mut json = Vec::with_capacity(256);
+        Self::with_capacity(256)
+    }
+
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
+        let mut json = Vec::with_capacity(bytes);
         json.push(b'{');
         Self { json }
     }
@@ -163,17 +203,20 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     }
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {
+/// The members of an object with values of one type. A name that comes twice is refused.
+pub(super) struct Object<'a, V>(pub(super) Vec<(Cow<'a, str>, V)>);
+
+impl<'de: 'a, 'a, V: Deserialize<'de>> Deserialize<'de> for Object<'a, V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct MembersVisitor;
-        impl<'de> Visitor<'de> for MembersVisitor {
-            type Value = Members<'de>;
+        struct MembersVisitor<V>(PhantomData<V>);
+        impl<'de, V: Deserialize<'de>> Visitor<'de> for MembersVisitor<V> {
+            type Value = Object<'de, V>;
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 formatter.write_str("an object")
             }
-            fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Members<'de>, M::Error> {
+            fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
                 use serde::de::Error as _;
-                let mut members: Vec<(Cow<'de, str>, &'de RawValue)> = Vec::with_capacity(8);
+                let mut members: Vec<(Cow<'de, str>, V)> = Vec::with_capacity(8);
                 while let Some(name) = map.next_key::<Text<'de>>()? {
                     if members.len() >= MEMBERS_MAX {
                         return Err(M::Error::custom("too many members"));
@@ -183,10 +226,29 @@ impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {
                     }
                     members.push((name.0, map.next_value()?));
                 }
-                Ok(Members { members })
+                Ok(Object(members))
             }
         }
-        deserializer.deserialize_map(MembersVisitor)
+        deserializer.deserialize_map(MembersVisitor(PhantomData))
+    }
+}
+
+/// A struct that must be written as an object. serde would also take an array of its fields, which the store refuses.
+pub(super) struct Record<T>(pub(super) T);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Record<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct RecordVisitor<T>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de>> Visitor<'de> for RecordVisitor<T> {
+            type Value = T;
+            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str("an object")
+            }
+            fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<T, M::Error> {
+                T::deserialize(MapAccessDeserializer::new(map))
+            }
+        }
+        deserializer.deserialize_map(RecordVisitor(PhantomData)).map(Self)
     }
 }
 

@@ -15,7 +15,7 @@ const DEFAULTS: [(&str, &str); 1] = [("ScanIndexForward", "true")];
 /// request that is nested too deeply for the parser; its page is not cached.
 ///
 /// Values are not interpreted: `1` and `1.0` give two entries, which costs a miss and is never wrong.
-pub(crate) fn normalised(
+pub(super) fn normalised(
     operation: Operation,
     request: &Members<'_>,
     out: &mut Vec<u8>,

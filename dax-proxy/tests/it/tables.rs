@@ -116,6 +116,8 @@ async fn a_table_has_its_own_ttls_and_its_own_counters() {
         r#"stator_dax_table_hits_total{table="orders",cache="query"} 1"#,
         r#"stator_dax_table_misses_total{table="orders",cache="query"} 1"#,
         r#"stator_dax_table_misses_total{table="other",cache="item"} 2"#,
+        r#"stator_dax_table_saved_read_units_total{table="orders",cache="item"} 0.5"#,
+        r#"stator_dax_table_saved_read_units_total{table="orders",cache="query"} 0.5"#,
     ] {
         assert!(metrics.contains(line), "{line} in {metrics}");
     }

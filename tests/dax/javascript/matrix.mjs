@@ -52,6 +52,11 @@ async function matrix(name, dax) {
   const same = async (operation, request) => {
     const [through, straight] = [await dax[operation](request), await plain[operation](request)];
     assert.deepEqual(canonical(through), canonical(straight), `${name} ${operation} ${JSON.stringify(request)}`);
+    // The first hit stores the native encoding, and the second is made of it. A hit consumes no capacity.
+    const found = ({ ConsumedCapacity, ...rest }) => canonical(rest);
+    for (let hit = 0; hit < 2 && ["getItem", "query", "scan"].includes(operation); hit++) {
+      assert.deepEqual(found(await dax[operation](request)), found(straight), `${name} ${operation}, repeated`);
+    }
     return through;
   };
   const refused = async (operation, request, code) => {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::cache::entry::tests::{JSON, packed};
 use crate::cache::store::MokaStore;
 use crate::cache::{Generations, TableId};
 
@@ -75,36 +76,32 @@ async fn ten_thousand_misses_of_one_key_are_one_read() {
     assert_eq!(reads.iter().sum::<usize>(), 1);
 }
 
-/// A native answer is added only to the entry that it was made of, and never brings a dropped entry back (invariant
-/// 6).
+/// Another encoding replaces only the entry that it was made of, and never brings a dropped entry back (invariant 6).
 #[test]
-fn a_native_answer_belongs_to_one_entry() {
+fn another_encoding_belongs_to_one_entry() {
     let table = Generations::default().handle(TableId::from_text("t"));
     let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let now = Instant::now();
-    let item = || CachedItem::from_item_json(br#"{"pk":{"S":"a"}}"#);
-    let write = |item| {
+    let write = || {
         let ticket = cache.start_write(&table, key.clone());
-        ticket.finish(WriteOutcome::Image(item), now);
+        ticket.finish(WriteOutcome::Image(CachedItem::from_item_json(JSON)), now);
     };
     let held = || cache.lookup(&table, key.as_bytes(), now);
-    let native = || held().and_then(|item| item.native().cloned());
-    let answer = Bytes::from_static(b"\x80\xf6");
+    let is_packed = || held().unwrap().packed().is_some();
 
-    write(item());
+    write();
     let first = held().unwrap();
-    cache.add_native(key.clone(), &first, answer.clone());
-    assert_eq!(native(), Some(answer.clone()));
-    assert_eq!(held().unwrap().answer(), first.answer());
+    cache.reencode(key.clone(), &first, packed(&first));
+    assert!(is_packed());
     // Another entry with the same content does not count.
-    write(item());
-    cache.add_native(key.clone(), &first, answer.clone());
-    assert_eq!(native(), None);
+    write();
+    cache.reencode(key.clone(), &first, packed(&first));
+    assert!(!is_packed());
     // A dropped entry stays dropped.
     let second = held().unwrap();
     cache.changed_elsewhere(&table, key.clone(), now);
-    cache.add_native(key.clone(), &second, answer);
+    cache.reencode(key.clone(), &second, packed(&second));
     assert!(held().is_none());
 }
 

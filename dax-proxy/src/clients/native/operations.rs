@@ -1,5 +1,4 @@
-//! Operations on items. They are translated to DynamoDB JSON, which the rest of the proxy speaks, and their answers
-//! back.
+//! Operations on items. A hit is answered at once. Everything else is translated to DynamoDB JSON, which the store speaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +14,15 @@ use stator_model::{ApiError, ErrorCode, KeySchema, Operation};
 use tokio::time::Instant;
 
 use super::NativeService;
+use super::reads::NativeRead;
 use crate::access::Sender;
-use crate::answer::{Answer, CacheOutcome};
+use crate::answer::Answer;
 use crate::attribute_lists::ListRegistry;
 use crate::native::{
-    AttributeLists, DataRequest, Encoded, ListId, Maps, Method, NO_ERROR, Shape, Translated,
-    encode_answer, encode_failure, joined, next_part,
+    AttributeLists, DataRequest, Encoded, ListId, Maps, Method, Shape, Translated, encode_answer,
+    encode_failure, joined, next_part,
 };
-use crate::operations::item_lookup::Lookup;
-use crate::operations::{Call, item_key};
+use crate::operations::Call;
 use crate::upstream::TableError;
 
 /// Pauses before the node sends again what a BatchWriteItem has left unprocessed: a second and a half in all.
@@ -65,42 +64,74 @@ impl NativeService {
         let unknown = || ApiError::without_message(ErrorCode::UnknownOperationException);
         let operation = method.operation().ok_or_else(unknown)?;
         self.clients.proxy.metrics.count_request(operation);
+        let read = request.as_read(&self.projections);
+        let read = read.map(|read| NativeRead {
+            sender: &sender,
+            data: request,
+            request: read,
+            maps,
+            memory,
+        });
+        let proxy = &self.clients.proxy;
         // An audit event needs the translated request.
-        if method == Method::GetItem && !self.clients.proxy.auditor.wants_reads() {
-            let hit = self.hit(&sender, request, now).await?;
-            if let Some(bytes) = hit.map(|bytes| maps.item_answer(bytes)) {
-                memory.keep(bytes.len()).await?;
-                Trace::current().record_answer(StatusCode::OK, &mut None);
-                return Ok(bytes);
-            }
+        if let Some(read) = read.as_ref().filter(|_| !proxy.auditor.wants_reads())
+            && let Some(found) = proxy.hit(&sender, &read.request, now)
+        {
+            request.tables.iter().for_each(|name| stator_kit::trace::record_table(name));
+            let bytes = self.answer_read(read, found.content).await?;
+            Trace::current().record_answer(StatusCode::OK, &mut None);
+            return Ok(bytes);
         }
         // Boxed, so that a hit does not copy the large future of a call to the store.
-        Box::pin(self.call_translated((sender, now), operation, request, maps, memory)).await
+        Box::pin(async {
+            let (call, shape) = self.call_of((&sender, now), operation, request, memory).await?;
+            let mut answer = match (&read, operation) {
+                (Some(read), _) => match self.read(&call, read).await {
+                    Ok(bytes) => return Ok(bytes),
+                    Err(answer) => answer,
+                },
+                (None, Operation::BatchWriteItem) => self.write_whole_batch(call).await?,
+                (None, _) => proxy.call(call).await,
+            };
+            Trace::current().record_answer(answer.status, &mut answer.request_id);
+            Ok(self.encode(&sender, &shape, maps, &answer).await)
+        })
+        .await
     }
 
-    async fn call_translated(
+    /// Returns the request in DynamoDB JSON, and the form of its answer.
+    async fn call_of(
         &self,
-        (sender, received): (Sender, Instant),
+        (sender, received): (&Sender, Instant),
         operation: Operation,
         request: &DataRequest<'_>,
-        maps: Maps,
         memory: &Reservation,
-    ) -> Result<Bytes, Answer> {
+    ) -> Result<(Call, Shape), Answer> {
         let mut schemas = BTreeMap::new();
         for table in &request.tables {
-            let schema = self.key_schema(&sender, operation, table).await?;
+            let schema = self.key_schema(sender, operation, table).await?;
             schemas.insert(table.to_string(), schema);
         }
         let Translated { body, shape } = self.translated(request, &schemas).await?;
         reserve_for_json(&body, memory).await?;
-        let call =
-            Call { sender: sender.clone(), operation, body, memory: memory.clone(), received };
-        let mut answer = match operation {
-            Operation::BatchWriteItem => self.write_whole_batch(call).await?,
-            _ => self.clients.proxy.call(call).await,
+        let (sender, memory) = (sender.clone(), memory.clone());
+        Ok((Call { sender, operation, body, memory, received }, shape))
+    }
+
+    /// Answers a read that must be authorised or fetched. An error is an answer in JSON, which may be a success.
+    async fn read(&self, call: &Call, read: &NativeRead<'_, '_>) -> Result<Bytes, Answer> {
+        let proxy = &self.clients.proxy;
+        let audit = |outcome, request_id: &mut _| {
+            proxy.auditor.read(&call.sender, call.operation, &call.body, outcome, request_id);
         };
-        Trace::current().record_answer(answer.status, &mut answer.request_id);
-        Ok(self.encode(&sender, &shape, maps, &answer).await)
+        let found = proxy.read(call, &read.request).await.map_err(|mut answer| {
+            audit(answer.outcome, &mut answer.request_id);
+            answer
+        })?;
+        let (bytes, mut request_id) = (self.answer_read(read, found.content).await?, None);
+        audit(found.outcome, &mut request_id);
+        Trace::current().record_answer(StatusCode::OK, &mut request_id);
+        Ok(bytes)
     }
 
     /// Sends a BatchWriteItem again until the store has left nothing unprocessed, because some clients cannot do that.
@@ -130,7 +161,7 @@ impl NativeService {
     }
 
     /// The request in DynamoDB JSON. If this node does not know an attribute list, it asks the other nodes.
-    async fn translated(
+    pub(super) async fn translated(
         &self,
         request: &DataRequest<'_>,
         schemas: &BTreeMap<String, KeySchema>,
@@ -154,39 +185,6 @@ impl NativeService {
         }
     }
 
-    /// A whole item from the cache, which is what clients ask a cache for most. The cache keeps the encoded answer from the
-    /// first hit on.
-    ///
-    /// `None`: the request asks for something else, or the cache does not hold the item. Then it is translated like any other.
-    async fn hit(
-        &self,
-        sender: &Sender,
-        request: &DataRequest<'_>,
-        now: Instant,
-    ) -> Result<Option<Bytes>, Answer> {
-        let proxy = &self.clients.proxy;
-        let Some(name) = request.tables.first() else {
-            return Ok(None);
-        };
-        stator_kit::trace::record_table(name);
-        let admitted = |schema: &KeySchema| {
-            request.whole_item(schema).filter(|key| proxy.admits_item(sender, name, key))
-        };
-        let Lookup::Hit(table, key, item) = proxy.look_up_item(name, now, admitted).await? else {
-            return Ok(None);
-        };
-        if let Some(encoded) = item.native() {
-            return Ok(Some(encoded.clone()));
-        }
-        let answer = Answer::item(&item, CacheOutcome::Hit);
-        let shape = Shape::whole_item(table.key_schema.clone());
-        let encoded = Box::pin(self.try_encode(sender, &shape, Maps::Definite, &answer)).await?;
-        if encoded.first() == Some(&NO_ERROR) {
-            proxy.items.add_native(item_key(table.handle.id(), &key), &item, encoded.clone());
-        }
-        Ok(Some(encoded))
-    }
-
     /// The answer in the native form. The lists that it refers to are on disk before this returns.
     async fn encode(&self, sender: &Sender, shape: &Shape, maps: Maps, answer: &Answer) -> Bytes {
         self.clients.proxy.metrics.count_outcome(answer.status);
@@ -196,7 +194,7 @@ impl NativeService {
         }
     }
 
-    async fn try_encode(
+    pub(super) async fn try_encode(
         &self,
         sender: &Sender,
         shape: &Shape,

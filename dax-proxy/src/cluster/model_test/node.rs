@@ -106,6 +106,7 @@ impl Node {
             },
             limits: Limits::new(1_024, true, Default::default()),
             stalls: Arc::default(),
+            projections: Default::default(),
             lease_table: None,
         });
         let handler = PeerRequests {

@@ -24,7 +24,11 @@ pub(super) mod member {
 }
 
 /// `list id | values` of an item's attributes without its key.
-pub(super) fn value_bytes(schema: &KeySchema, item: &Item, ids: &mut ListIds<'_>) -> Vec<u8> {
+pub(in super::super) fn value_bytes(
+    schema: &KeySchema,
+    item: &Item,
+    ids: &mut ListIds<'_>,
+) -> Vec<u8> {
     let attributes = || item.iter().filter(|(name, _)| !schema.contains(name));
     let mut writer = Writer::new();
     writer.integer(ids.id(attributes().map(|(name, _)| name.clone()).collect()).into());

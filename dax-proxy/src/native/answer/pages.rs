@@ -21,7 +21,6 @@ pub(super) fn page(
     writer: &mut Writer,
 ) -> Written<()> {
     let mut entries = Entries::default();
-    capacity::push(members, &mut entries)?;
     if let Some(items) = members.get("Items") {
         let mut written = Writer::new();
         let items = parse_items(items.as_bytes())?;
@@ -48,6 +47,7 @@ pub(super) fn page(
         let bytes = if index { index_key_bytes(&key) } else { item_key(schema, &key)? };
         entries.push(member::LAST_EVALUATED_KEY, |writer| writer.bytes(&bytes));
     }
+    capacity::push(members, &mut entries)?;
     entries.write_answer(maps, writer);
     Ok(())
 }

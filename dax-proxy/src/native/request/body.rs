@@ -65,7 +65,7 @@ impl Body {
     pub(super) fn projection(&mut self, tree: Option<&[u8]>) -> Read<Paths> {
         let Some(tree) = tree else { return Ok(None) };
         let paths = read_projection(tree)?;
-        check_projection(&paths)?;
+        checked_projection(&paths)?;
         let attributes: BTreeSet<&str> = paths.iter().map(DocumentPath::attribute).collect();
         let attributes: Vec<_> = attributes
             .into_iter()
@@ -103,14 +103,16 @@ impl Body {
     }
 }
 
-fn check_projection(paths: &[DocumentPath]) -> Read<()> {
+/// Returns the projection of `paths`, in their order, or what the store would say about them.
+pub(super) fn checked_projection(paths: &[DocumentPath]) -> Read<ProjectionExpression> {
     let mut placeholders = Placeholders::default();
     let texts: Vec<_> = paths.iter().map(|path| print_path(path, &mut placeholders)).collect();
     let names: BTreeMap<String, String> =
         placeholders.names().map(|(placeholder, name)| (placeholder, name.to_owned())).collect();
     let context = ExpressionContext::new(Some(&names), None);
-    ProjectionExpression::parse(&texts.join(","), &context)?;
-    Ok(context.finish()?)
+    let projection = ProjectionExpression::parse(&texts.join(","), &context)?;
+    context.finish()?;
+    Ok(projection)
 }
 
 /// A JSON object with one member.

@@ -97,11 +97,4 @@ impl<'b> Options<'b> {
         let said = self.select.filter(|select| !selects_always || *select != 1);
         named(said, &names)
     }
-
-    /// Whether a GetItem with these options equals one without any. Published clients spell out defaults, or send an empty map.
-    pub(super) fn is_plain_read(&self) -> bool {
-        self.projection.is_none()
-            && self.consistent_read != Some(true)
-            && matches!(self.return_consumed_capacity(), Ok(None | Some("NONE")))
-    }
 }

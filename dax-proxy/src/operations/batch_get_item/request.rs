@@ -10,75 +10,53 @@ use super::KeyState;
 use crate::answer::Answer;
 use crate::cache::{CacheKey, CachedItem};
 use crate::cluster::Fill;
-use crate::operations::projection::Projection;
 use crate::operations::shared_fills::fill_of_table;
 use crate::operations::{Proxy, item_key};
+use crate::read::{CapacityMode, ReadRequest, TableItems};
 use crate::upstream::Table;
-use crate::wire::{CapacityMode, Members, ObjectWriter, array, item_json, parse_item};
-
-/// Keys in one call (docs/internals/dynamodb.md, "Batches").
-const KEYS_MAX: usize = 100;
-
-/// Members of a table's part that the cache understands.
-const KNOWN: [&str; 4] =
-    ["Keys", "ConsistentRead", "ProjectionExpression", "ExpressionAttributeNames"];
+use crate::wire::{Members, ObjectWriter, array, batch_parts, item_json, parse_item};
 
 pub(super) struct BatchRequest<'a> {
     /// Tables that may be served from the cache.
     pub(super) cached: Vec<TablePart<'a>>,
     /// Tables that are read strongly consistently: the name, and the part as it came.
     pub(super) passed: Vec<(&'a str, &'a str)>,
-    pub(super) capacity: CapacityMode,
+    capacity: CapacityMode,
 }
 
 pub(super) struct TablePart<'a> {
     pub(super) name: &'a str,
     pub(super) table: Arc<Table>,
-    pub(super) projection: Projection,
-    /// The part as it came, for unprocessed keys.
-    pub(super) members: Members<'a>,
     pub(super) keys: Vec<BatchKey>,
 }
 
 pub(super) struct BatchKey {
     pub(super) cache_key: CacheKey,
     /// JSON.
-    pub(super) key: Vec<u8>,
+    key: Vec<u8>,
     pub(super) state: KeyState,
 }
 
 impl<'a> BatchRequest<'a> {
-    /// Reads a request. `None`: the store must answer the whole request as it came, because it is wrong or asks for
-    /// something that the cache does not understand.
+    /// Finds the tables, and decodes the keys. `body` is `asked` in JSON.
+    /// `None`: the store must say what is wrong with the request.
     pub(super) async fn read(
         proxy: &Proxy,
-        members: &Members<'a>,
-        by_table: &'a Members<'a>,
-        now: Instant,
+        asked: &'a ReadRequest<'_>,
+        body: &'a [u8],
     ) -> Result<Option<Self>, Answer> {
-        let capacity = members.text("ReturnConsumedCapacity").ok();
-        let capacity = capacity.and_then(|text| CapacityMode::from_text(text.as_deref()));
-        let (Some(capacity), true) =
-            (capacity, members.are_among(&["RequestItems", "ReturnConsumedCapacity"]))
-        else {
-            return Ok(None);
-        };
-        let mut request = Self { cached: Vec::new(), passed: Vec::new(), capacity };
-        let mut keys = 0;
-        for (name, raw) in by_table.iter() {
-            let Some(table) = proxy.table(name, now).await? else {
-                return Ok(None);
-            };
-            let Some(part) = TablePart::read(name, raw, table) else {
-                return Ok(None);
-            };
-            keys += part.keys.len();
-            match part.members.is_true("ConsistentRead") {
-                Ok(true) => request.passed.push((name, raw)),
-                _ => request.cached.push(part),
+        let mut request = Self { cached: Vec::new(), passed: Vec::new(), capacity: asked.capacity };
+        for asked in asked.parts() {
+            let table = proxy.table(&asked.table, Instant::now()).await?;
+            match table.and_then(|table| TablePart::read(asked, table)) {
+                None => return Ok(None),
+                Some(part) if asked.is_consistent => {
+                    request.passed.push((part.name, batch_parts(body)?.required(part.name)?));
+                }
+                Some(part) => request.cached.push(part),
             }
         }
-        Ok((1..=KEYS_MAX).contains(&keys).then_some(request))
+        Ok(Some(request))
     }
 
     /// The request for the primary; `None` if it would include strongly consistent tables, which only the store can read.
@@ -133,26 +111,20 @@ impl<'a> BatchRequest<'a> {
 }
 
 impl<'a> TablePart<'a> {
-    fn read(name: &'a str, raw: &'a str, table: Arc<Table>) -> Option<Self> {
-        let members = Members::parse(raw.as_bytes()).ok()?;
-        if !members.are_among(&KNOWN) || members.is_true("ConsistentRead").is_err() {
-            return None;
-        }
-        let projection = Projection::of(&members).ok()?;
-        let raw_keys: Vec<&RawValue> = serde_json::from_str(members.get("Keys")?).ok()?;
+    fn read(asked: &'a TableItems<'_>, table: Arc<Table>) -> Option<Self> {
         let mut seen = BTreeSet::new();
-        let mut keys = Vec::with_capacity(raw_keys.len());
-        for raw in raw_keys {
-            let key = parse_item(raw.get()).ok()?;
-            let primary_key = table.key_schema.key_from_map(&key).ok()?;
+        let mut keys = Vec::with_capacity(asked.keys.len());
+        for key in &asked.keys {
+            let primary_key = key.decode(&table.key_schema)?;
             let cache_key = item_key(table.handle.id(), &primary_key);
-            // The store refuses duplicate keys, and a table without keys.
+            // The store refuses duplicate keys.
             if !seen.insert(cache_key.clone()) {
                 return None;
             }
-            keys.push(BatchKey { cache_key, key: item_json(&key), state: KeyState::Open });
+            let key = item_json(&primary_key.to_item(&table.key_schema));
+            keys.push(BatchKey { cache_key, key, state: KeyState::Open });
         }
-        (!keys.is_empty()).then_some(Self { name, table, projection, members, keys })
+        Some(Self { name: &asked.table, table, keys })
     }
 }
 

@@ -11,11 +11,6 @@ use super::{Slot, Table, Tables};
 use crate::cache::TableId;
 
 impl Tables {
-    /// Whether the store has confirmed the cached table `name` in a request sent at `since` or later.
-    pub(crate) fn is_confirmed(&self, name: &str, since: Instant) -> bool {
-        self.names.read().get(name).is_some_and(|slot| slot.confirmed_table(since).is_some())
-    }
-
     /// Returns the table that had `name` at `since` or later. Asks the store if necessary, and forgets an earlier table of that name.
     ///
     /// `None`: there is no such table, or the store does not answer.

@@ -93,7 +93,12 @@ public final class Matrix {
 
     private <T> T same(String what, Function<DynamoDbClient, T> call) {
         T through = call.apply(dax);
-        check(through, call.apply(plain), what);
+        T straight = call.apply(plain);
+        check(through, straight, what);
+        // The first hit stores the native encoding, and the second is made of it.
+        for (int hit = 0; hit < 2 && !what.startsWith("update"); hit++) {
+            check(call.apply(dax), straight, what + ", repeated");
+        }
         return through;
     }
 
