@@ -115,6 +115,9 @@ def test_status_shows_the_hits_of_a_cache_and_misses_one_that_is_gone(tmp_path):
             (cache,) = eventually(after_a_read)
             assert cache["misses"] > 0 and 0 < cache["usedBytes"] < cache["capacityBytes"]
             assert "CACHE NODE" in stator("status", code=None).out
+            (row,) = stator.json("status", code=None)["cachedTables"]
+            assert (row["table"], row["cache"], row["savedReadUnits"]) == (table, "item", row["hits"] / 2)
+            assert row["hits"] > 0 and table in stator("status", "--hits", code=None).out
         assert f"warning: the cache at 127.0.0.1:{ops}" in stator("status", code=3).out
 
 

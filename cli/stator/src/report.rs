@@ -118,7 +118,8 @@ impl Contents {
         let commands = target.commands();
         self.add(
             "status.txt",
-            Ok(seen.text(&commands, crate::status::Details { groups: true, space: true })),
+            Ok(seen
+                .text(&commands, crate::status::Details { groups: true, space: true, hits: true })),
         );
         self.add_json("status.json", Ok(seen.json(&commands)));
         let Some(metrics) = &seen.metrics else {

@@ -1,5 +1,6 @@
 //! `stator status`: looks at the cluster, finds what is wrong ([`findings`]), and prints both ([`text`]).
 
+mod cached_tables;
 mod findings;
 mod objects;
 mod text;
@@ -15,6 +16,7 @@ use stator_admin_api::{
 };
 use stator_client::Patience;
 
+use self::cached_tables::CachedTable;
 use crate::config::{Output, StatusOptions};
 use crate::kube::{Installation, Object};
 use crate::output::{print, print_json};
@@ -69,11 +71,12 @@ struct Cache {
 pub(crate) struct Details {
     pub(crate) groups: bool,
     pub(crate) space: bool,
+    pub(crate) hits: bool,
 }
 
 /// The exit code is 3 if something needs attention.
 pub(crate) async fn run(target: &Target, options: StatusOptions) -> Result<ExitCode> {
-    let StatusOptions { groups, space, output } = options;
+    let StatusOptions { groups, space, hits, output } = options;
     let link = target.link(Patience::Short).await;
     let seen = match link {
         Err(error) if target.installation.is_none() => return Err(error),
@@ -81,7 +84,7 @@ pub(crate) async fn run(target: &Target, options: StatusOptions) -> Result<ExitC
     };
     let commands = target.commands();
     match output {
-        Output::Table => print(&seen.text(&commands, Details { groups, space })).await?,
+        Output::Table => print(&seen.text(&commands, Details { groups, space, hits })).await?,
         Output::Json => print_json(&seen.json(&commands)).await?,
     }
     let is_healthy = is_healthy(&findings::of(&seen, &commands));
@@ -141,9 +144,15 @@ impl Seen {
             "findings": findings,
             "cluster": self.answer,
             "caches": self.caches(),
+            "cachedTables": self.cached_tables(),
             "globalTables": self.global_tables,
             "kubernetes": kubernetes,
         })
+    }
+
+    fn cached_tables(&self) -> Vec<CachedTable> {
+        let processes = self.metrics.iter().flat_map(|metrics| &metrics.caches);
+        cached_tables::of(processes.filter_map(|process| process.metrics.as_deref()))
     }
 
     /// Those that answer. The nodes know them by address; on Kubernetes they get the names of their pods.

@@ -15,6 +15,9 @@ pub struct StatusOptions {
     /// Also list what takes the disk space of each node, and when its disk will be full.
     #[arg(long)]
     pub space: bool,
+    /// Also list the cache's hit rate for each table, and the read units that its hits have saved.
+    #[arg(long)]
+    pub hits: bool,
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,

@@ -6,7 +6,7 @@ use stator_admin_api::{
     MoveStatus, NodeState, NodeStatus, Severity, SpaceUse, VoterStatus,
 };
 
-use super::{Cache, Details, Objects, Seen, groups_led_by, is_healthy};
+use super::{Cache, CachedTable, Details, Objects, Seen, groups_led_by, is_healthy};
 use crate::kube::Object;
 use crate::output::{grid, harmless, size};
 
@@ -38,6 +38,14 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], details: Details) -> String 
     if !caches.is_empty() {
         let heading = ["CACHE NODE", "ROLE", "HITS", "MISSES", "MEMORY"];
         parts.push(grid(&heading, caches.iter().map(cache_row)));
+    }
+    if details.hits {
+        let heading = ["TABLE", "CACHE", "HITS", "MISSES", "READ UNITS SAVED"];
+        parts.push(match caches.is_empty() {
+            true => "No cache node answers. The storage nodes find them by --cache-metrics.\n"
+                .to_owned(),
+            false => grid(&heading, seen.cached_tables().into_iter().map(cached_table_row)),
+        });
     }
     parts.extend(crate::replica::text(&seen.global_tables));
     if !findings.is_empty() {
@@ -183,14 +191,23 @@ fn dax_cluster_row(cache: &Object) -> [String; 4] {
 
 fn cache_row(cache: &Cache) -> [String; 5] {
     let Cache { name, is_primary, hits, misses, used_bytes, capacity_bytes } = cache;
-    let share = hits.saturating_mul(100).checked_div(hits.saturating_add(*misses));
     [
         name.clone(),
         if *is_primary { "primary" } else { "replica" }.to_owned(),
-        share.map_or_else(|| hits.to_string(), |share| format!("{hits} ({share} %)")),
+        hits_with_share(*hits, *misses),
         misses.to_string(),
         format!("{} of {}", size(*used_bytes), size(*capacity_bytes)),
     ]
+}
+
+fn cached_table_row(row: CachedTable) -> [String; 5] {
+    let CachedTable { table, cache, hits, misses, saved_read_units } = row;
+    [table, cache, hits_with_share(hits, misses), misses.to_string(), saved_read_units.to_string()]
+}
+
+fn hits_with_share(hits: u64, misses: u64) -> String {
+    let share = hits.saturating_mul(100).checked_div(hits.saturating_add(misses));
+    share.map_or_else(|| hits.to_string(), |share| format!("{hits} ({share} %)"))
 }
 
 fn finding(finding: &Finding) -> String {
