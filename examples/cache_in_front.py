@@ -34,7 +34,7 @@ def query(client: BaseClient, product: str) -> str:
 def describe(answer: dict[str, Any], items: list[dict[str, Any]]) -> str:
     served = answer["ResponseMetadata"]["HTTPHeaders"].get("x-stator-cache")
     if served is None:
-        sys.exit("AWS_ENDPOINT_URL is not a cache. Start one with: dax-proxy dev --upstream STORE")
+        sys.exit("AWS_ENDPOINT_URL is not a cache. Start one with: dax-proxy dev --fresh-queries --upstream STORE")
     return f"{served}, price {items[0]['price']['N']}" if items else f"{served}, no item"
 
 
@@ -52,7 +52,7 @@ def main() -> None:
     print(f"  Query: {query(cache, product)}")
 
     set_price(cache, product, 20)
-    print("A write through the cache sets 20. It updates the cached item, but no cached page of a Query.")
+    print("A write through the cache sets 20. It updates the cached item. With --fresh-queries, a Query sees it too.")
     print(f"  GetItem: {get(cache, product)}")
     print(f"  Query: {query(cache, product)}")
 

@@ -1,9 +1,9 @@
-"""Clients write while one of three nodes is killed and comes back. `cargo xtask demo --nodes 3` starts it.
+"""Clients write while one of three nodes is killed and comes back: first a storage node, then the cache's primary.
 
-Usage: failure.py ADMIN_URL NAME=URL NAME=URL NAME=URL
-Standard input is a socket to xtask, which kills and starts nodes when this program asks for it.
+`cargo xtask demo --nodes 3` starts it. Standard input is a socket to xtask, which kills and starts nodes on request.
 """
 
+import argparse
 import contextlib
 import json
 import socket
@@ -100,44 +100,87 @@ class Report:
 
 
 def main() -> None:
-    admin, *named = sys.argv[1:]
-    config = Config(retries={"total_max_attempts": 1}, connect_timeout=2, read_timeout=15)
-    urls = dict(entry.split("=", 1) for entry in named)
-    nodes = {name: boto3.client("dynamodb", endpoint_url=url, config=config) for name, url in urls.items()}
-    first, *others = nodes
+    parser = argparse.ArgumentParser()
+    parser.add_argument("admin", metavar="ADMIN_URL")
+    parser.add_argument("nodes", metavar="NAME=URL", nargs="+")
+    parser.add_argument("--cache", metavar="NAME=URL,OPS_URL", action="append", required=True)
+    arguments = parser.parse_args()
+    caches = {name: urls.split(",") for name, urls in (entry.split("=", 1) for entry in arguments.cache)}
+    with socket.socket(fileno=0) as xtask:
+        kill_a_storage_node(xtask, arguments.admin, dict(entry.split("=", 1) for entry in arguments.nodes))
+        kill_the_primary(
+            xtask, {name: url for name, (url, _) in caches.items()}, {name: ops for name, (_, ops) in caches.items()}
+        )
+
+
+def kill_a_storage_node(xtask: socket.socket, admin: str, urls: dict[str, str]) -> None:
+    first, *others = urls
     create_table(boto3.client("dynamodb", endpoint_url=urls[first]))
     wait_until("the cluster is whole", lambda: is_whole(admin))
 
-    print(f"\n{len(nodes)} clients write to the table {TABLE}, each at its own node, or at the next if that fails")
-    writers = [Writer(list(nodes.values()), number) for number in range(len(nodes))]
-    report = Report(writers)
-    for writer in writers:
-        writer.start()
-    report.wait_for_writes()
+    print(f"\n{len(urls)} clients write to the table {TABLE}, each at its own node, or at the next if that fails")
+    report = start_writers(urls)
     leaders = [group["leader"] for group in status(admin)["groups"]]
-    # The first node stays, because the cache stands in front of it.
+    # The first node stays, because it answers the status.
     victim = max(others, key=leaders.count)
     report.row("all nodes run")
+    kill_and_restart(xtask, victim, report, lambda: is_whole(admin))
+    print(f"{victim} led {leaders.count(victim)} of {len(leaders)} replica groups when it died")
+    read_back(report, victim, urls[victim], consistent=True)
 
-    with socket.socket(fileno=0) as xtask:
-        ask(xtask, f"kill {victim}")
-        report.wait_for_writes()
-        report.row(f"{victim} is killed (SIGKILL)")
-        ask(xtask, f"start {victim}")
-    wait_until(f"{victim} has caught up", lambda: is_whole(admin))
+
+def kill_the_primary(xtask: socket.socket, urls: dict[str, str], ops_urls: dict[str, str]) -> None:
+    def all_serve_hits() -> bool:
+        return all(gauge(ops, "cluster_serves_hits") for ops in ops_urls.values())
+
+    wait_until("all cache nodes serve hits", all_serve_hits)
+    print(f"\nthe clients now write through the {len(urls)} cache nodes, and the cache's primary dies")
+    report = start_writers(urls)
+    victim = max(urls, key=lambda name: gauge(ops_urls[name], "cluster_primary"))
+    report.row("all cache nodes run")
+    kill_and_restart(xtask, victim, report, all_serve_hits)
+    read_back(report, victim, urls[victim], consistent=False)
+
+
+def start_writers(urls: dict[str, str]) -> Report:
+    config = Config(retries={"total_max_attempts": 1}, connect_timeout=2, read_timeout=15)
+    nodes = [boto3.client("dynamodb", endpoint_url=url, config=config) for url in urls.values()]
+    report = Report([Writer(nodes, number) for number in range(len(nodes))])
+    for writer in report.writers:
+        writer.start()
     report.wait_for_writes()
-    for writer in writers:
+    return report
+
+
+def kill_and_restart(xtask: socket.socket, victim: str, report: Report, has_caught_up: Callable[[], bool]) -> None:
+    """Prints a row for each of the two phases, and stops the writers."""
+    ask(xtask, f"kill {victim}")
+    report.wait_for_writes()
+    report.row(f"{victim} is killed (SIGKILL)")
+    ask(xtask, f"start {victim}")
+    wait_until(f"{victim} has caught up", has_caught_up)
+    report.wait_for_writes()
+    for writer in report.writers:
         writer.is_wanted = False
-    for writer in writers:
+    for writer in report.writers:
         writer.join()
     report.row(f"{victim} comes back")
-    print(f"{victim} led {leaders.count(victim)} of {len(leaders)} replica groups when it died")
 
-    keys = [write.key for writer in writers for write in writer.writes if write.is_acknowledged]
-    found = count_items(boto3.client("dynamodb", endpoint_url=urls[victim]), keys)
-    print(f"read back through {victim}: {found:,} of {len(keys):,} acknowledged writes")
+
+def read_back(report: Report, name: str, url: str, consistent: bool) -> None:
+    keys = [write.key for writer in report.writers for write in writer.writes if write.is_acknowledged]
+    found = count_items(boto3.client("dynamodb", endpoint_url=url), keys, consistent)
+    print(f"read back through {name}: {found:,} of {len(keys):,} acknowledged writes")
     if found != len(keys):
         sys.exit(f"error: {len(keys) - found:,} acknowledged writes are lost")
+
+
+def gauge(ops: str, name: str) -> float:
+    """Returns a metric of a cache node, or 0 if the node does not answer."""
+    with contextlib.suppress(OSError), urllib.request.urlopen(f"{ops}/metrics", timeout=WRITE_SECONDS) as answer:
+        lines = answer.read().decode().splitlines()
+        return sum(float(line.split()[1]) for line in lines if line.startswith(f"stator_dax_{name} "))
+    return 0
 
 
 def item(key: str) -> dict[str, dict[str, str]]:
@@ -157,11 +200,12 @@ def create_table(client: BaseClient) -> None:
     )
 
 
-def count_items(client: BaseClient, keys: list[str]) -> int:
+def count_items(client: BaseClient, keys: list[str], consistent: bool) -> int:
     """How many of the keys have the item that was written."""
     found = 0
     for start in range(0, len(keys), BATCH):
-        wanted = {TABLE: {"Keys": [{"id": {"S": key}} for key in keys[start : start + BATCH]], "ConsistentRead": True}}
+        batch = [{"id": {"S": key}} for key in keys[start : start + BATCH]]
+        wanted = {TABLE: {"Keys": batch, "ConsistentRead": consistent}}
         # Each answer has an item at least.
         while wanted:
             answer = client.batch_get_item(RequestItems=wanted)

@@ -113,16 +113,18 @@ def test_one_node_shows_the_times_serves_until_ctrl_c_and_keeps_its_data(start, 
 
 
 def test_three_nodes_lose_no_write_when_one_is_killed(start, tmp_path):
-    screen = screen_of(start("--nodes", "3", "--once"))
-    victim = re.search(r"(node-\d) is killed", screen)[1]
-    phases = [figures(screen, title) for title in ("all nodes run", "is killed (SIGKILL)", "comes back")]
-    acknowledged, retried, failed, _ = zip(*phases, strict=True)
-    assert min(acknowledged) > 0
-    assert retried[1] > 0, "the client of the dead node has noticed nothing"
-    assert failed == (0, 0, 0)
-    assert f"{sum(acknowledged):,} of {sum(acknowledged):,} acknowledged writes" in screen
-    log = (tmp_path / f"data/cluster/logs/{victim}.log").read_text()
-    assert (log.count("effective configuration"), log.count("signal=Terminate")) == (2, 1)
+    of_store, of_cache = screen_of(start("--nodes", "3", "--once")).split("the cache's primary dies")
+    for screen, kind, at_start in [(of_store, "node", "effective configuration"), (of_cache, "cache", "starting node_id")]:
+        victim = re.search(rf"({kind}\S*) is killed", screen)[1]
+        phases = [figures(screen, title) for title in ("nodes run", "is killed (SIGKILL)", "comes back")]
+        acknowledged, retried, failed, _ = zip(*phases, strict=True)
+        assert min(acknowledged) > 0
+        assert retried[1] > 0, "the client of the dead node has noticed nothing"
+        assert failed == (0, 0, 0)
+        assert f"{sum(acknowledged):,} of {sum(acknowledged):,} acknowledged writes" in screen
+        log = (tmp_path / f"data/cluster/logs/{victim}.log").read_text()
+        assert (log.count(at_start), log.count("signal=Terminate")) == (2, 1)
+    assert "this node is the primary" in log.rpartition(at_start)[0]
 
 
 def test_a_key_of_other_types_is_timed_over_http_only(start, tmp_path):

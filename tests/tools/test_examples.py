@@ -184,6 +184,18 @@ def test_without_an_endpoint_an_example_calls_nobody(run, name):
         assert not select.select([proxy], [], [], 0)[0]
 
 
+def test_with_fresh_queries_the_cache_example_sees_its_write(run, node, tmp_path):
+    port, ops = conformance.free_ports(2)
+    command = [os.environ["STATOR_DAX_PROXY"], "dev", "--fresh-queries", f"--upstream={node}"]
+    command += [f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
+    cache = conformance.Running(command, ops, tmp_path / "cache.log")
+    try:
+        printed = run("cache_in_front", f"http://127.0.0.1:{port}", node)
+    finally:
+        cache.stop()
+    assert "GetItem: hit, price 20\n  Query: miss, price 20\n" in printed
+
+
 def test_the_cache_example_notices_that_there_is_no_cache(run, node):
     assert "is not a cache" in run("cache_in_front", node, node, status=1)
 

@@ -24,7 +24,7 @@ use kubernetes::Target;
 /// Flags of `cargo xtask demo`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How many storage nodes run. With three, one is killed while clients write.
+    /// How many storage nodes run. With three, one is killed while clients write, and then the primary of three cache nodes.
     #[arg(long, value_enum, default_value = "1", conflicts_with = "kubernetes")]
     nodes: Nodes,
     /// With 2, show a global table in two clusters instead. Their data is not kept.

@@ -133,15 +133,20 @@ pub(crate) fn wait_until_ready(ops: &str, children: &mut [OwnedChild]) -> Result
 }
 
 pub(crate) fn is_ready(ops: &str) -> bool {
+    ops_page(ops, "readyz").is_some()
+}
+
+/// Returns the response of an ops port to a GET, if its status is 200.
+pub(crate) fn ops_page(ops: &str, path: &str) -> Option<String> {
     let ask = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect(ops)?;
         stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-        write!(stream, "GET /readyz HTTP/1.1\r\nhost: {ops}\r\nconnection: close\r\n\r\n")?;
+        write!(stream, "GET /{path} HTTP/1.1\r\nhost: {ops}\r\nconnection: close\r\n\r\n")?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;
         Ok(answer)
     };
-    ask().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
+    ask().ok().filter(|answer| answer.starts_with("HTTP/1.1 200"))
 }
 
 /// The environment with which an AWS client uses `address`.

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::ValueEnum;
 
 const NODE: &str = "127.0.0.1:8000";
@@ -30,11 +30,21 @@ const CLUSTER: [(&str, [&str; 4]); 3] = [
 
 /// Each is `host:port`.
 pub(super) struct Addresses {
-    /// The cache and the manifest use this node, so the demo never kills it.
+    /// The manifest and the status use this node, so the demo never kills it.
     pub(super) first: Node,
     pub(super) others: Vec<Node>,
-    pub(super) cache: String,
-    pub(super) cache_ops: String,
+    /// The cache node that the demo tells clients to use.
+    pub(super) cache: CacheNode,
+    /// With three storage nodes, two more cache nodes. The system chooses their ports.
+    pub(super) other_caches: Vec<CacheNode>,
+}
+
+pub(super) struct CacheNode {
+    pub(super) name: &'static str,
+    pub(super) api: String,
+    pub(super) ops: String,
+    /// Only the nodes of a cluster have one.
+    pub(super) peer: Option<String>,
 }
 
 pub(super) struct Node {
@@ -49,7 +59,7 @@ pub(super) struct Node {
 
 impl Addresses {
     /// The usual addresses, or ports in a row from `first_port`.
-    pub(super) fn new(nodes: Nodes, first_port: Option<u16>) -> Self {
+    pub(super) fn new(nodes: Nodes, first_port: Option<u16>) -> Result<Self> {
         let mut ports = first_port.map(|first| first..);
         let mut next = |usual: &str| match ports.as_mut().and_then(Iterator::next) {
             Some(port) => format!("127.0.0.1:{port}"),
@@ -68,8 +78,28 @@ impl Addresses {
                 (first, Vec::from(others))
             }
         };
-        let [cache, cache_ops] = [CACHE, CACHE_OPS].map(next);
-        Self { first, others, cache, cache_ops }
+        let [api, ops] = [CACHE, CACHE_OPS].map(next);
+        let (mut cache, mut other_caches) =
+            (CacheNode { name: "cache", api, ops, peer: None }, Vec::new());
+        if nodes == Nodes::Three {
+            // The listeners stay open until all ports are chosen, so that these differ.
+            let mut listeners = Vec::new();
+            let mut any = || {
+                let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
+                let address = listener.local_addr()?.to_string();
+                listeners.push(listener);
+                anyhow::Ok(address)
+            };
+            cache.peer = Some(any()?);
+            for name in ["cache-1", "cache-2"] {
+                other_caches.push(CacheNode { name, api: any()?, ops: any()?, peer: Some(any()?) });
+            }
+        }
+        Ok(Self { first, others, cache, other_caches })
+    }
+
+    pub(super) fn caches(&self) -> impl Iterator<Item = &CacheNode> {
+        std::iter::once(&self.cache).chain(&self.other_caches)
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
@@ -84,7 +114,7 @@ impl Addresses {
                 all.extend([(&*node.admin, "admin API"), (rpc.as_str(), "storage-node's peers")]);
             }
         }
-        all.extend([(&*self.cache, "dax-proxy"), (&*self.cache_ops, "dax-proxy's metrics")]);
+        all.extend([(&*self.cache.api, "dax-proxy"), (&*self.cache.ops, "dax-proxy's metrics")]);
         are_free(&all).map_err(|busy| {
             anyhow!(
                 "{busy}\nstop that program, or choose other ports with --first-port PORT; a second demo also needs --data-dir FOLDER"

@@ -1,4 +1,5 @@
-//! A node dies while clients write. `examples/demo_parts/failure.py` has the clients and tells the story; this side owns the processes.
+//! A storage node and then the cache's primary die while clients write.
+//! `examples/demo_parts/failure.py` has the clients and tells the story; this side owns the processes.
 //!
 //! The script's standard input is a socket. It sends the lines `kill NAME` and `start NAME`, and gets a byte when that is done.
 
@@ -36,6 +37,11 @@ pub(super) fn show(
             .arg(workspace_root().join("examples/demo_parts/failure.py"))
             .arg(format!("http://{}", addresses.first.admin))
             .args(addresses.nodes().map(|node| format!("{}=http://{}", node.name, node.api)))
+            .args(
+                addresses
+                    .caches()
+                    .map(|it| format!("--cache={}=http://{},http://{}", it.name, it.api, it.ops)),
+            )
             .stdin(OwnedFd::from(theirs)),
     )?;
     let mut orders = BufReader::new(&ours);

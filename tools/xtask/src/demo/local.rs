@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::addresses::{Addresses, Nodes};
+use super::addresses::{Addresses, CacheNode, Nodes};
 use super::programs::Programs;
 use super::{Options, Serving, failure, table_name};
 use crate::pair::{client_environment, local_command};
@@ -15,7 +15,7 @@ use crate::program_build::build_command;
 use crate::{python, setup};
 
 pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) -> Result<()> {
-    let addresses = Addresses::new(options.nodes, options.first_port);
+    let addresses = Addresses::new(options.nodes, options.first_port)?;
     // Checked before the build, which takes minutes.
     addresses.check_free()?;
     let table = table_name(serving.manifest)?;
@@ -24,10 +24,10 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
     let data = options.data_dir.clone().unwrap_or_else(|| workspace_root().join(".stator/demo"));
     // One node and three have tables of their own, so that either can follow the other.
     let (folder, what) = match options.nodes {
-        Nodes::One => (data, "a storage node"),
-        Nodes::Three => (data.join("cluster"), "three storage nodes"),
+        Nodes::One => (data, "a storage node and a cache"),
+        Nodes::Three => (data.join("cluster"), "three storage nodes and three cache nodes"),
     };
-    println!("\nstarting {what} and a cache; their logs are in {}", folder.join("logs").display());
+    println!("\nstarting {what}; their logs are in {}", folder.join("logs").display());
     let mut programs = Programs::start(&addresses, &options.profile, &folder, stop)?;
     let apply = || apply(serving.manifest, options, &addresses);
     let is_orders = is_orders(serving.manifest);
@@ -36,7 +36,7 @@ pub(super) fn demo(options: &Options, serving: &Serving<'_>, stop: &AtomicBool) 
     }
     finish(
         "the client",
-        local_command(&python, &addresses.cache)
+        local_command(&python, &addresses.cache.api)
             .arg(workspace_root().join("examples/demo.py"))
             .args([&table, "--store", &format!("http://{}", addresses.first.api)])
             .args(is_orders.then_some("--create")),
@@ -109,7 +109,8 @@ fn finish(name: &str, command: &mut Command) -> Result<()> {
 }
 
 fn print_endpoints(addresses: &Addresses, manifest: &Path) {
-    let Addresses { first, others, cache, cache_ops, .. } = addresses;
+    let Addresses { first, others, cache: CacheNode { api: cache, ops: cache_ops, .. }, .. } =
+        addresses;
     let apis: Vec<_> = addresses.nodes().map(|node| format!("http://{}", node.api)).collect();
     let key = if others.is_empty() { "" } else { " (key and secret: local)" };
     println!("\nserving until Ctrl-C; edit {} to change the table", manifest.display());

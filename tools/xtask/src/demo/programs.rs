@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::addresses::{Addresses, Node};
+use super::addresses::{Addresses, CacheNode, Node};
 use super::check_wanted;
-use crate::pair::{is_ready, local_command};
+use crate::pair::{is_ready, local_command, ops_page};
 use crate::process::{OwnedChild, program_path};
 
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ pub(super) struct Programs<'a> {
     profile: &'a str,
     /// Has a folder and a log for each program.
     folder: PathBuf,
-    /// The cache is the first.
+    /// The cache nodes come first.
     pub(super) children: Vec<OwnedChild>,
     /// Keeps a second demo out of the folder. It is dropped after the children have stopped.
     _lock: fs::File,
@@ -56,15 +56,20 @@ impl<'a> Programs<'a> {
             programs.start_node(node.name)?;
         }
         for node in addresses.nodes() {
-            programs.wait_until_ready(&node.ops, stop)?;
+            programs.wait_until("be ready", &node.ops, is_ready, stop)?;
         }
-        programs.start_cache()?;
-        programs.wait_until_ready(&addresses.cache_ops, stop)?;
+        addresses.caches().try_for_each(|cache| programs.start_cache(cache))?;
+        for cache in addresses.caches() {
+            programs.wait_until("serve hits", &cache.ops, serves_hits, stop)?;
+        }
         Ok(programs)
     }
 
-    /// Starts a storage node on the data that it had, and does not wait for it.
+    /// Starts a storage node or a cache node on the data that it had, and does not wait for it.
     pub(super) fn start_node(&mut self, name: &str) -> Result<()> {
+        if let Some(cache) = self.addresses.caches().find(|cache| cache.name == name) {
+            return self.start_cache(cache);
+        }
         let node = self.addresses.nodes().find(|node| node.name == name);
         let node = node.with_context(|| format!("there is no node {name:?}"))?;
         let mut command = local_command(&program_path(self.profile, "storage-node"), &node.api);
@@ -72,16 +77,17 @@ impl<'a> Programs<'a> {
             None => command.args(["dev", "--listen", &node.api]),
             Some(rpc) => self.as_member(&mut command, node, rpc)?,
         };
+        let cache_metrics: Vec<_> = self.addresses.caches().map(|cache| &*cache.ops).collect();
         command
             .args(["--ops-listen", &node.ops])
-            .args(["--cache-metrics", &self.addresses.cache_ops])
+            .args(["--cache-metrics", &cache_metrics.join(",")])
             .arg("--data-dir")
             .arg(self.folder.join(name));
         self.children.push(OwnedChild::start_logged(node.name, &mut command, self.log(name))?);
         Ok(())
     }
 
-    /// Ends a storage node with SIGKILL.
+    /// Ends a node with SIGKILL.
     pub(super) fn kill_node(&mut self, name: &str) -> Result<()> {
         let place = self.children.iter().position(|child| child.name() == name);
         self.children.remove(place.with_context(|| format!("{name:?} does not run"))?).kill()
@@ -110,15 +116,31 @@ impl<'a> Programs<'a> {
             .arg(credentials))
     }
 
-    fn start_cache(&mut self) -> Result<()> {
-        let Addresses { first, cache, cache_ops, .. } = self.addresses;
-        let mut command = local_command(&program_path(self.profile, "dax-proxy"), &first.api);
+    fn start_cache(&mut self, cache: &CacheNode) -> Result<()> {
+        let upstreams: Vec<_> =
+            self.addresses.nodes().map(|node| format!("http://{}", node.api)).collect();
+        let mut command =
+            local_command(&program_path(self.profile, "dax-proxy"), &self.addresses.first.api);
         command
-            .args(["dev", "--upstream", &format!("http://{}", first.api), "--listen", cache])
-            .args(["--ops-listen", cache_ops, "--fresh-queries", "--data-dir"])
-            .arg(self.folder.join("cache"));
-        // It stops first, so that it can finish its requests to the storage node.
-        let child = OwnedChild::start_logged("cache", &mut command, self.log("cache"))?;
+            .args(["dev", "--upstream", &upstreams.join(","), "--listen", &cache.api])
+            .args(["--ops-listen", &cache.ops, "--fresh-queries", "--data-dir"])
+            .arg(self.folder.join(cache.name));
+        if let Some(own) = &cache.peer {
+            let peer = |peer: &CacheNode| Some(format!("{}={}", peer.name, peer.peer.as_ref()?));
+            let peers: Vec<_> = self.addresses.caches().filter_map(peer).collect();
+            command
+                .args([
+                    "--node-name",
+                    cache.name,
+                    "--peer-listen",
+                    own,
+                    "--peers",
+                    &peers.join(","),
+                ])
+                .args(["--lease-table", "cache-lease"]);
+        }
+        // It stops first, so that it can finish its requests to the storage nodes.
+        let child = OwnedChild::start_logged(cache.name, &mut command, self.log(cache.name))?;
         self.children.insert(0, child);
         Ok(())
     }
@@ -127,19 +149,32 @@ impl<'a> Programs<'a> {
         self.folder.join(format!("logs/{name}.log"))
     }
 
-    fn wait_until_ready(&mut self, ops: &str, stop: &AtomicBool) -> Result<()> {
+    /// Waits until the program with the port `ops` does `what`.
+    fn wait_until(
+        &mut self,
+        what: &str,
+        ops: &str,
+        holds: fn(&str) -> bool,
+        stop: &AtomicBool,
+    ) -> Result<()> {
         let start = Instant::now();
-        while !is_ready(ops) {
+        while !holds(ops) {
             check_wanted(stop)?;
             self.check_running()?;
             ensure!(
                 start.elapsed() < START_LIMIT,
-                "http://{ops}/readyz does not say ready after {START_LIMIT:?}; the logs say why"
+                "the program at http://{ops}/readyz has failed to {what} within {START_LIMIT:?}; the logs say why"
             );
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
     }
+}
+
+/// A node of a cluster can be ready before there is a primary. A single node has no such metric.
+fn serves_hits(ops: &str) -> bool {
+    is_ready(ops)
+        && ops_page(ops, "metrics").is_some_and(|page| !page.contains("cluster_serves_hits 0"))
 }
 
 impl Drop for Programs<'_> {
