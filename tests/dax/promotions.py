@@ -1,9 +1,9 @@
-"""How long it takes until a replica is the primary: that one is killed, over and over.
+"""How long it takes until a replica is the primary: that one is killed or stopped, over and over.
 
     promotions.py --kills 20
 
-Printed are the times from the kill until another node has the Lease, and until a write through a node that was there is
-acknowledged. What was acknowledged before must be read through both nodes that are left, or the process ends with 1.
+Printed are the times from the signal until another node has the Lease, and the longest pause between the writes through a
+node that was there. What was acknowledged before must be read through both nodes that are left, or the process ends with 1.
 """
 
 import argparse
@@ -18,6 +18,8 @@ import time
 from nodes import Nodes, make_table, over_json
 
 TABLE = "promotions"
+# The writes go on for so long after the promotion, while the other replica joins.
+SETTLED_SECONDS = 0.5
 
 
 def put(client, value):
@@ -28,34 +30,47 @@ def get(client):
     return int(client.get_item(TableName=TABLE, Key={"pk": {"S": "counter"}})["Item"]["v"]["N"])
 
 
-def kill(nodes, turn):
-    """Kills the primary; the seconds until there is another, and until a write is acknowledged."""
+def check(clients, value):
+    found = [get(client) for client in clients]
+    if found != [value] * len(clients):
+        sys.exit(f"{found} was read after {value} had been acknowledged")
+
+
+def write_on(client, value):
+    """Retries until the write is acknowledged, and returns that moment."""
+    while True:
+        try:
+            put(client, value)
+            return time.monotonic()
+        except Exception as error:
+            print(f"  {type(error).__name__}", file=sys.stderr)
+            time.sleep(0.02)
+
+
+def end(nodes, how):
+    """Ends the primary. Returns the seconds until there is another, and the longest pause of writes meanwhile."""
     nodes.wait_until_in_sync()
     # Anywhere between two promises.
     time.sleep(random.uniform(0, 0.5))
     primary = nodes.api.holder()
     left = [over_json(f"http://{address}", attempts=1) for name, address in nodes.listen.items() if name != primary]
-    put(left[0], 2 * turn)
-    killed = time.monotonic()
-    nodes.caches[primary].end(signal.SIGKILL)
-    found = [get(client) for client in left]
-    if found != [2 * turn] * 2:
-        sys.exit(f"{found} was read after {2 * turn} had been acknowledged")
-    while True:
-        try:
-            put(left[0], 2 * turn + 1)
-            break
-        except Exception as error:
-            print(f"  {type(error).__name__}", file=sys.stderr)
-            time.sleep(0.02)
-    written = time.monotonic() - killed
-    while nodes.api.holder() == primary:
-        time.sleep(0.01)
-    promoted = nodes.api.taken - killed
-    print(f"{primary} killed: {nodes.api.holder()} after {promoted:.2f} s, a write after {written:.2f} s", flush=True)
+    value = random.randrange(2**32)
+    put(left[0], value)
+    ended = written = time.monotonic()
+    nodes.caches[primary].signal(how)
+    check(left, value)
+    pause = 0.0
+    while nodes.api.holder() in (primary, "") or written < nodes.api.taken + SETTLED_SECONDS:
+        value += 1
+        before, written = written, write_on(left[0], value)
+        pause = max(pause, written - before)
+    check(left, value)
+    promoted = nodes.api.taken - ended
+    print(f"{primary}, {how.name}: {nodes.api.holder()} after {promoted:.2f} s, pause {pause:.2f} s", flush=True)
+    nodes.caches[primary].running.process.wait()
     nodes.caches[primary].start()
     nodes.caches[primary].wait_until_ready()
-    return promoted, written
+    return promoted, pause
 
 
 def main():
@@ -66,12 +81,13 @@ def main():
         nodes = Nodes(pathlib.Path(folder))
         try:
             make_table(nodes.store_url, TABLE)
-            times = [kill(nodes, turn) for turn in range(options.kills)]
+            times = {how: [end(nodes, how) for _ in range(options.kills)] for how in (signal.SIGKILL, signal.SIGTERM)}
         finally:
             nodes.kill()
-    for what, seconds in zip(("promotion", "write"), zip(*times)):
-        shown = (f"{of(seconds):.2f}" for of in (min, statistics.median, max))
-        print(f"{what}: min/median/max {'/'.join(shown)} s")
+    for how, rounds in times.items():
+        for what, seconds in zip(("promotion", "pause of writes"), zip(*rounds)):
+            shown = (f"{of(seconds):.2f}" for of in (min, statistics.median, max))
+            print(f"{how.name}, {what}: min/median/max {'/'.join(shown)} s")
 
 
 main()

@@ -19,6 +19,10 @@ class NoAnswer(Exception):
     """What the client says of a call that failed."""
 
 
+class Hangs(NoAnswer):
+    """The client has not ended the call."""
+
+
 class Remote:
     """Has as much of a boto3 client as the soak uses."""
 
@@ -49,7 +53,7 @@ class Remote:
         try:
             said = answer.get(timeout=ANSWER_SECONDS)
         except queue.Empty:
-            raise NoAnswer(f"{self.name}: {call} took more than {ANSWER_SECONDS} s") from None
+            raise Hangs(f"{self.name}: {call} took more than {ANSWER_SECONDS} s") from None
         if said.startswith("error "):
             raise NoAnswer(said)
         return said

@@ -22,11 +22,13 @@ import tempfile
 import threading
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import botocore.session
 from amazondax import AmazonDaxClient
+from botocore.config import Config
 from nodes import KEYS_OF_THE_CALLER, NODES, REGION, Nodes, Program, Service, free_address, make_table, over_json
-from remote import NoAnswer, Remote
+from remote import ANSWER_SECONDS, Hangs, NoAnswer, Remote
 
 TABLE = "soak"
 KEYS = 8
@@ -34,12 +36,15 @@ KEYS = 8
 NEAR = KEYS - 1
 # How old an answer of the sidecar may be.
 SIDECAR_SECONDS = 1
+# The timeout that the manual recommends. soak.mjs and Soak.java have the same.
+TIMEOUT_SECONDS = 3
 
 
 def native(endpoints):
     session = botocore.session.get_session()
     session.set_credentials(*KEYS_OF_THE_CALLER.values())
-    return AmazonDaxClient(session, region_name=REGION, endpoints=endpoints)
+    config = Config(connect_timeout=TIMEOUT_SECONDS, read_timeout=TIMEOUT_SECONDS)
+    return AmazonDaxClient(session, region_name=REGION, endpoints=endpoints, config=config)
 
 
 class Soak:
@@ -197,6 +202,27 @@ class Soak:
             program.start()
             program.wait_until_ready()
 
+    def freeze(self):
+        """With the manual's timeouts, each DAX client gives a call up by itself while all nodes are frozen."""
+        clients = {"Python": native(list(self.nodes.listen.values())), "JavaScript": self.remotes[0], "Java": self.remotes[1]}
+        key = {"pk": {"S": "frozen"}}
+        for client in clients.values():
+            client.get_item(TableName=TABLE, Key=key)
+        with ThreadPoolExecutor() as pool:
+            for cache in self.nodes.caches.values():
+                cache.signal(signal.SIGSTOP)
+            calls = {name: pool.submit(client.get_item, TableName=TABLE, Key=key) for name, client in clients.items()}
+            began = time.monotonic()
+            for name, call in calls.items():
+                call.add_done_callback(lambda _, name=name: print(f"{name} after {time.monotonic() - began:.0f} s"))
+            ended, _ = wait(calls.values(), timeout=ANSWER_SECONDS)
+            for cache in self.nodes.caches.values():
+                cache.signal(signal.SIGCONT)
+        for name, call in calls.items():
+            if call not in ended or isinstance(call.exception(), Hangs):
+                self.fail(f"the client for {name} waits for frozen nodes beyond its timeout")
+        self.nodes.wait_until_in_sync_again()
+
     def quiet_answer(self, client, key):
         """Every client must answer now. That for JavaScript may lose a call to each node first, see `remote.py`."""
         for _ in NODES:
@@ -226,6 +252,7 @@ class Soak:
                     self.fail(f"counter {number}: a node answers otherwise than the store, which has {held}")
 
     def run(self, seconds):
+        self.freeze()
         work = [(self.write, number) for number in range(KEYS)]
         work += [(self.read, number) for number in range(4)] + [(self.appear, number) for number in range(2)]
         work += [(self.read_near, number) for number in range(2)]

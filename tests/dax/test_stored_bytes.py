@@ -27,7 +27,7 @@ def own(node: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cache]:
 
 
 @pytest.fixture(scope="module")
-def native(own: Cache) -> Iterator[Any]:
+def native(own: Cache) -> Iterator[AmazonDaxClient]:
     session = botocore.session.get_session()
     session.set_credentials("local", "local")
     with AmazonDaxClient(session, region_name=conformance.REGION, endpoints=[own.address]) as client:
@@ -42,7 +42,7 @@ def filled(direct: BaseClient, table: str, pk: Json) -> str:
     return table
 
 
-def read(client: Any, operation: str, request: Json) -> Json:
+def read(client: BaseClient | AmazonDaxClient, operation: str, request: Json) -> Json:
     answer: Json = without_metadata(getattr(client, operation)(**copy.deepcopy(request)))
     for items in answer.get("Responses", {}).values():
         items.sort(key=lambda item: item["sk"]["N"])
@@ -64,7 +64,7 @@ PAGES: list[Json] = [{}, {"Limit": 1}, {"Limit": 2}, {"Limit": 2, "ScanIndexForw
 
 @pytest.mark.parametrize("first", ["native", "json"])
 def test_hits_equal_the_store_in_any_order_of_protocols(
-    own: Cache, native: Any, direct: BaseClient, filled: str, pk: Json, first: str
+    own: Cache, native: AmazonDaxClient, direct: BaseClient, filled: str, pk: Json, first: str
 ) -> None:
     clients = [native, native, own.client, native] if first == "native" else [own.client, native, native, own.client]
     # A projection comes both before and after the read that changes the encoding.
@@ -78,7 +78,7 @@ def test_hits_equal_the_store_in_any_order_of_protocols(
     assert (own.metric("item_cache_misses_total"), own.metric("query_cache_misses_total")) == misses
 
 
-def test_only_a_miss_consumes_capacity(native: Any, direct: BaseClient, table: str, pk: Json) -> None:
+def test_only_a_miss_consumes_capacity(native: AmazonDaxClient, direct: BaseClient, table: str, pk: Json) -> None:
     def units(operation: str, request: Json, mode: str) -> float:
         consumed = read(native, operation, request | {"ReturnConsumedCapacity": mode})["ConsumedCapacity"]
         (consumed,) = consumed if operation == "batch_get_item" else [consumed]
@@ -93,7 +93,9 @@ def test_only_a_miss_consumes_capacity(native: Any, direct: BaseClient, table: s
         assert units(*request, mode) == 0
 
 
-def test_a_batch_of_hits_is_refused_as_the_store_would(own: Cache, native: Any, filled: str, pk: Json) -> None:
+def test_a_batch_of_hits_is_refused_as_the_store_would(
+    own: Cache, native: AmazonDaxClient, filled: str, pk: Json
+) -> None:
     assert outcome(own.client.get_item(TableName=filled, Key=key(pk))) == "miss"
     same = {**key(pk), "sk": {"N": "1.0"}}
     with pytest.raises(ClientError, match="duplicates"):
@@ -103,7 +105,9 @@ def test_a_batch_of_hits_is_refused_as_the_store_would(own: Cache, native: Any, 
             client.get_item(TableName=filled, Key=key(pk), ProjectionExpression="m, m.c")
 
 
-def test_an_item_that_only_dax_clients_read_is_held_once(own: Cache, native: Any, direct: BaseClient, pk: Json) -> None:
+def test_an_item_that_only_dax_clients_read_is_held_once(
+    own: Cache, native: AmazonDaxClient, direct: BaseClient, pk: Json
+) -> None:
     table = make_table(direct)
     native.put_item(TableName=table, Item={**key(pk), "x": {"S": "x" * 100_000}})
     sizes = [own.metric("item_cache_size_bytes")]

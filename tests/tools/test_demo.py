@@ -114,7 +114,8 @@ def test_one_node_shows_the_times_serves_until_ctrl_c_and_keeps_its_data(start, 
 
 def test_three_nodes_lose_no_write_when_one_is_killed(start, tmp_path):
     of_store, of_cache = screen_of(start("--nodes", "3", "--once")).split("the cache's primary dies")
-    for screen, kind, at_start in [(of_store, "node", "effective configuration"), (of_cache, "cache", "starting node_id")]:
+    parts = [(of_store, "node", "effective configuration"), (of_cache, "cache", "starting node_id")]
+    for screen, kind, at_start in parts:
         victim = re.search(rf"({kind}\S*) is killed", screen)[1]
         phases = [figures(screen, title) for title in ("nodes run", "is killed (SIGKILL)", "comes back")]
         acknowledged, retried, failed, _ = zip(*phases, strict=True)

@@ -3,7 +3,8 @@ import { createInterface } from "node:readline";
 import { Dax } from "@amazon-dax-sdk/client-dax";
 
 const TableName = process.env.STATOR_TABLE;
-const dax = new Dax({ endpoints: process.env.STATOR_DAX.split(","), region: process.env.AWS_REGION });
+const endpoints = process.env.STATOR_DAX.split(",");
+const dax = new Dax({ endpoints, region: process.env.AWS_REGION, requestTimeout: 3000 });
 
 const key = (pk) => ({ pk: { S: pk } });
 const value = (item) => item?.v.N ?? "none";

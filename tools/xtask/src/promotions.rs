@@ -9,7 +9,7 @@ use crate::python;
 /// Flags of `cargo xtask promotions`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// How often the primary is killed.
+    /// How often the primary is killed, and how often it is stopped.
     #[arg(long, default_value = "20")]
     kills: String,
 }

@@ -30,6 +30,7 @@ public final class Soak {
                 .url(System.getenv("STATOR_DAX"))
                 .region(Region.of(System.getenv("AWS_REGION")))
                 .enableHealthChecks(false)
+                .requestTimeoutMillis(3000)
                 .build();
         Soak soak = new Soak(ClusterDaxClient.builder().overrideConfiguration(configuration).build());
         ExecutorService calls = Executors.newCachedThreadPool();
