@@ -306,7 +306,7 @@ where
                 if options.over_limit == OverLimit::Waits && permits.available_permits() == 0 {
                     options.metrics.limit_stalls.inc();
                 }
-                *waiting = Some(listener.accept().await?.0);
+                *waiting = Some(with_true_readiness(listener.accept().await?.0)?);
             }
             let mut permit = Arc::clone(permits).try_acquire_owned().ok();
             if permit.is_none() {
@@ -388,6 +388,14 @@ where
         warn!(server = self.shared.options.name, %error, "a connection could not be accepted");
         tokio::time::sleep(ACCEPT_BACKOFF).await;
     }
+}
+
+/// Registers an accepted connection again, so that its first read waits for the kernel's report.
+///
+/// tokio assumes that a new connection is readable, and learns only later that it is closed. The server would then start a request
+/// whose client has given up in the backlog.
+fn with_true_readiness(stream: TcpStream) -> io::Result<TcpStream> {
+    TcpStream::from_std(stream.into_std()?)
 }
 
 /// Sends answers without delay, and has the kernel probe silent clients. A protocol that a door serves may have no idle timeout, so

@@ -70,6 +70,33 @@ async fn a_connection_serves_many_requests() {
     tasks.shutdown(GRACE).await;
 }
 
+/// Its client has given up, and may have written a newer value through another server.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_request_whose_client_has_left_the_backlog_never_starts() {
+    let (listener, address) = listen().await;
+    for _ in 0..ACCEPTS_IN_A_ROW {
+        let mut gone = TcpStream::connect(address).await.unwrap();
+        gone.write_all(post("late").as_bytes()).await.unwrap();
+    }
+    let started = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&started);
+    let handler = move |request| {
+        let started = Arc::clone(&counted);
+        async move {
+            started.fetch_add(1, Ordering::Relaxed);
+            echo(request).await
+        }
+    };
+    let tasks = TaskOwner::new("test");
+    serve(listener, ServerOptions::new("test"), handler, &tasks);
+    let mut client = TcpStream::connect(address).await.unwrap();
+    client.write_all(post("wanted").as_bytes()).await.unwrap();
+    read_until(&mut client, "wanted").await;
+    tasks.shutdown(GRACE).await;
+    assert_eq!(started.load(Ordering::Relaxed), 1);
+}
+
 /// The kernel drops a connection attempt that finds the backlog full, and the client repeats it only after a second.
 #[cfg(target_os = "linux")]
 #[tokio::test]
