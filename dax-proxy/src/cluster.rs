@@ -38,6 +38,7 @@ mod handover;
 #[cfg(feature = "kubernetes")]
 pub mod kubernetes;
 mod message;
+mod overtaken;
 pub mod peer;
 mod peer_server;
 mod primary;

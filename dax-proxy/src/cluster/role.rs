@@ -7,16 +7,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::message::{Applied, Apply, CacheChange, Member, PageRules};
+use super::overtaken::Overtaken;
 use crate::cache::CacheKey;
 use crate::hits_until::HitsUntil;
 
 /// How long a node passes on the list of members that it received from a primary. A client uses a list for about four seconds,
 /// and on Kubernetes a node serves for ten seconds after it leaves the list. An older list could name a node that has stopped.
 const MEMBERS_VALID_FOR: Duration = Duration::from_secs(3);
-
-/// After a change that bypassed the primary, a replica stores no item from the primary for this long. It is twice the time that
-/// the sender waits for all nodes. The primary answers the sender only when the replicas have applied its queued changes.
-const OVERTAKEN_FOR: Duration = Duration::from_secs(2);
 
 /// The caches of this node, as the cluster uses them.
 pub(crate) trait Caches: Send + Sync + 'static {
@@ -65,8 +62,7 @@ struct PrimarySession {
     joined: bool,
     /// Whether the primary has sent all its entries.
     is_warm: bool,
-    /// Until when an item from the primary may be older than a change that bypassed the primary.
-    overtaken_until: Option<Instant>,
+    overtaken: Option<Overtaken>,
 }
 
 impl Role {
@@ -127,7 +123,7 @@ impl Role {
             applied: 0,
             joined: false,
             is_warm: false,
-            overtaken_until: None,
+            overtaken: None,
         });
         was_clean
     }
@@ -162,10 +158,8 @@ impl Role {
     pub(crate) fn trusted_primary(&self, now: Instant) -> Option<(u64, usize)> {
         let session = self.session.lock();
         let session = session.as_ref().filter(|session| session.joined && self.may_hit(now))?;
-        session
-            .overtaken_until
-            .is_none_or(|until| now >= until)
-            .then_some((session.id, session.primary))
+        let is_overtaken = session.overtaken.as_ref().is_some_and(|overtaken| overtaken.lasts(now));
+        (!is_overtaken).then_some((session.id, session.primary))
     }
 
     /// The session in force, while the primary's entries are still arriving.
@@ -186,11 +180,10 @@ impl Role {
         if now < *expires { members.clone() } else { Vec::new() }
     }
 
-    /// Records a change that bypassed the primary. The primary's queue may still hold older items for the same keys. This node
-    /// must not store those, because it would serve them after a takeover.
-    pub(crate) fn overtaken(&self, now: Instant) {
+    /// Records changes that bypassed the primary: see [`super::overtaken`].
+    pub(crate) fn overtaken(&self, changes: &[CacheChange], now: Instant) {
         if let Some(session) = self.session.lock().as_mut() {
-            session.overtaken_until = Some(now + OVERTAKEN_FOR);
+            session.overtaken = Some(Overtaken::by(session.overtaken.take(), changes, now));
         }
     }
 
@@ -211,8 +204,10 @@ impl Role {
                 *current = None;
                 return Applied::Ended;
             }
-            match session.overtaken_until {
-                Some(until) if now < until => caches.apply(&change.clone().dropping(), now),
+            match &session.overtaken {
+                Some(overtaken) if overtaken.concerns(change, now) => {
+                    caches.apply(&change.clone().dropping(), now)
+                }
                 _ => caches.apply(change, now),
             }
             session.applied = number;
@@ -223,6 +218,7 @@ impl Role {
 
 #[cfg(test)]
 mod tests {
+    use super::super::overtaken::OVERTAKEN_FOR;
     use super::*;
 
     #[derive(Default)]
@@ -310,7 +306,7 @@ mod tests {
         role.begin_session(7, 0);
         role.joined(7);
         role.granted(7, now, OVERTAKEN_FOR * 2, Vec::new());
-        role.overtaken(now);
+        role.overtaken(&[drop_of(1)], now);
         assert_eq!(role.trusted_primary(now), None, "nor does it fill from the primary");
         assert_eq!(role.trusted_primary(now + OVERTAKEN_FOR), Some((7, 0)));
         role.apply(&sent(1), &log, now);

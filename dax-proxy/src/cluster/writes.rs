@@ -205,7 +205,7 @@ impl Cluster {
         let now = Instant::now();
         let tenure = self.sessions.tenure(now);
         if !changes.is_empty() {
-            self.role.overtaken(now);
+            self.role.overtaken(changes, now);
         }
         for change in changes {
             self.caches.apply(change, now);

@@ -75,7 +75,7 @@ impl LocalCaches {
     }
 
     fn drop_key(&self, key: &[u8], now: Instant) {
-        // A replica that is overtaken turns every copy into a drop. A page that is not stored needs none.
+        // A replica turns an overtaken copy into a drop. A page that is not stored needs none.
         let Some((id, key)) = CacheKey::from_bytes(key).filter(|(_, key)| !key.is_page()) else {
             return;
         };
