@@ -1,5 +1,4 @@
-//! What a hit costs inside the process, from the key's bytes to the finished answer. It must stay below 2 µs;
-//! docs/internals/benchmarks.md has measured times.
+//! What a hit costs inside the process, from the key's bytes to the finished answer.
 //!
 //! The cache holds a hundred thousand items of 1 KB, and the order of the reads defeats the caches of the processor.
 

@@ -35,10 +35,16 @@ impl<'l> Packer<'l> {
         Self(ListIds::new(lists))
     }
 
-    /// Returns the item's bytes and the id of its attribute list; `None` if it lacks a key attribute.
+    /// Returns the item's bytes and the id of its attribute list; `None` if it lacks a key attribute, or could not be
+    /// decoded again. Another store may allow deeper or larger values than DynamoDB.
     pub(crate) fn pack(&mut self, schema: &KeySchema, item: &Item) -> Option<(Vec<u8>, ListId)> {
         let (key, values) = (key_bytes(schema, item)?, value_bytes(schema, item, &mut self.0));
-        let id = ListId::try_from(Reader::new(&values).integer().ok()?).ok()?;
+        let mut reader = Reader::new(&values);
+        let id = ListId::try_from(reader.integer().ok()?).ok()?;
+        while !reader.is_at_end() {
+            read_value(&mut reader).ok()?;
+        }
+        read_key(schema, &key).ok()?;
         let mut writer = Writer::with_capacity(key.len() + values.len() + 10);
         writer.bytes(&key);
         writer.bytes(&values);
@@ -87,12 +93,26 @@ impl<'a> PackedItem<'a> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use stator_model::ScalarType;
+    use stator_model::{AttributeValue, ScalarType};
 
     use super::super::key::tests::schema;
     use super::super::lists::tests::Given;
     use super::*;
     use crate::wire::{parse_attributes, parse_item};
+
+    #[test]
+    fn an_item_that_could_not_be_decoded_again_is_not_packed() {
+        let schema = schema(("p", ScalarType::S), None);
+        let is_packed = |key: AttributeValue, depth| {
+            let value =
+                (0..depth).fold(AttributeValue::Null, |inner, _| AttributeValue::L(vec![inner]));
+            let item = Item::from([("p".to_owned(), key), ("v".to_owned(), value)]);
+            Packer::new(&Given::default()).pack(&schema, &item).is_some()
+        };
+        assert!(is_packed(AttributeValue::string("a"), 32));
+        assert!(!is_packed(AttributeValue::string("a"), 40));
+        assert!(!is_packed(AttributeValue::B(vec![0xff].into()), 0));
+    }
 
     proptest! {
         #[test]

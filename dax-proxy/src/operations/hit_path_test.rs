@@ -1,5 +1,4 @@
-//! Shows what a hit costs inside the process, from the request's body to the finished answer. It must stay below 2 µs
-//! (docs/internals/benchmarks.md).
+//! Shows what a hit costs inside the process, from the request's body to the finished answer.
 
 use std::path::PathBuf;
 use std::time::Duration;
