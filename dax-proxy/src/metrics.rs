@@ -10,7 +10,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use stator_admission::AdmissionMetrics;
 use stator_model::Operation;
@@ -126,6 +126,7 @@ pub(crate) struct Metrics {
     table_units_saved: Family<TableLabels, Counter<f64, AtomicU64>>,
     labelled_tables: Mutex<BTreeSet<String>>,
     pub(crate) admission: AdmissionMetrics,
+    pub(crate) lease_table_denied: Gauge,
     pub(crate) errors: Counter,
     pub(crate) faults: Counter,
     pub(crate) throttled: Counter,
@@ -170,6 +171,11 @@ impl Metrics {
             "table_saved_read_units",
             "Read units that the hits would have consumed at the store, by table; a page counts by the size of its JSON",
             self.table_units_saved.clone(),
+        );
+        registry.register(
+            "lease_table_denied",
+            "1 while the upstream denies this node access to the table of --lease-table",
+            self.lease_table_denied.clone(),
         );
         self.admission.register_in(registry);
         let counters = self.of_requests().into_iter().chain(self.of_items());

@@ -184,6 +184,7 @@ impl Running {
             store,
             cluster: cluster.clone(),
             credentials: credentials.store(),
+            lease_table_denied: base.metrics.lease_table_denied.clone(),
         };
         let clients = Clients {
             gate: credentials.into_gate(&options, &region, &proxy, &base),

@@ -13,6 +13,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
+from urllib.request import urlopen
 
 import botocore.session
 import pytest
@@ -37,6 +38,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
+from cli_support import Stator
 from conftest import conformance
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -514,6 +516,27 @@ def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Js
     secure = user.at(f"https://127.0.0.1:{port}").client("dynamodb", verify=str(tls / "ca.crt"))
     becomes_hit(secure.get_item, item(table))
     secure.delete_item(**item(table))
+
+
+def test_a_key_of_kind_cache_learns_of_expiry_and_says_that_it_cannot_elect(site: Site, tmp_path: Path) -> None:
+    keys, name = tmp_path / "keys.json", unique("cache")
+    root = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
+    own = {"accessKeyId": "cache", "secretAccessKey": "of-the-cache", "principal": "cache", "kind": "cache"}
+    keys.write_text(json.dumps({"credentials": [root, own]}))
+    peer, api, ops = (f"127.0.0.1:{port}" for port in conformance.free_ports(3))
+    flags = [f"--credentials-file={keys}", f"--cache-metrics={ops}"]
+    store = Caller(site.start("STATOR_STORAGE_NODE", unique("store"), "dev", *flags))
+    limited = replace(store, key="cache", secret="of-the-cache")
+    assert limited.must("DescribeTimeToLive", TableName=store.new_table()["TableName"])
+
+    command = [os.environ["STATOR_DAX_PROXY"], "serve", f"--upstream={store.url}", f"--credentials-file={keys}"]
+    command += [f"--listen={api}", f"--ops-listen={ops}", f"--peer-listen={peer}", f"--peers={name}={peer}"]
+    command += [f"--node-name={name}", "--insecure-peers", "--lease-table=leases", f"--data-dir={tmp_path / 'data'}"]
+    cache = conformance.Running(["env", "-i", *command, *key_flags(limited)], int(ops.split(":")[1]), tmp_path / "log")
+    site.stack.callback(cache.stop)
+    eventually(lambda: b"may not use --lease-table" in urlopen(f"http://{ops}/readyz", timeout=30).read())
+    stator = Stator("--endpoint", store.url)
+    eventually(lambda: "serves no hits: its key may not use --lease-table" in stator("status", code=None).out)
 
 
 def test_a_revoked_key_closes_cached_items(site: Site, admin: Caller, tmp_path: Path) -> None:

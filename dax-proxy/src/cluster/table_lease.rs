@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use prometheus_client::metrics::gauge::Gauge;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stator_kit::rng::SharedRandom;
@@ -25,6 +26,8 @@ pub(crate) struct TableLease {
     random: SharedRandom,
     /// The store's last refusal. Only a change of it is logged.
     refusal: parking_lot::Mutex<Option<ErrorCode>>,
+    /// Set to 1 by a denied call. The node clears it when it serves hits.
+    denied: Gauge,
 }
 
 /// The JSON in the attribute `record`. It is `null` in a blank lease.
@@ -45,8 +48,9 @@ impl TableLease {
         table: String,
         name: String,
         random: SharedRandom,
+        denied: Gauge,
     ) -> Self {
-        Self { store, table, name, random, refusal: parking_lot::Mutex::default() }
+        Self { store, table, name, random, refusal: parking_lot::Mutex::default(), denied }
     }
 
     /// The inner error is the store's refusal.
@@ -83,6 +87,9 @@ impl TableLease {
     }
 
     fn refused(&self, refusal: &ApiError) -> LeaseError {
+        if refusal.code == ErrorCode::AccessDeniedException {
+            self.denied.set(1);
+        }
         if self.refusal.lock().replace(refusal.code) != Some(refusal.code) {
             warn!(table = self.table, %refusal, "the store refuses a call for the lease");
         }

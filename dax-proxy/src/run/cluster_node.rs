@@ -96,7 +96,8 @@ impl ClusterNode {
             PrimaryOptions::Table { table, name } => {
                 let (store, random) =
                     (Arc::clone(&requests.proxy.upstream), Arc::clone(&base.random));
-                Electorate::Lease(Box::new(TableLease::new(store, table, name, random)))
+                let denied = base.metrics.lease_table_denied.clone();
+                Electorate::Lease(Box::new(TableLease::new(store, table, name, random, denied)))
             }
             PrimaryOptions::Lease(store) => Electorate::Lease(store),
             #[cfg(feature = "kubernetes")]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::metrics::gauge::Gauge;
 use stator_kit::access::CredentialsStore;
 use stator_kit::ops::Readiness;
 use tokio::time::{Instant, sleep};
@@ -16,6 +17,7 @@ use crate::upstream::Upstream;
 const SESSION_WAIT_MAX: Duration = Duration::from_secs(60);
 const SESSION_POLL_PERIOD: Duration = Duration::from_millis(50);
 const SHOW_EVERY: Duration = Duration::from_secs(1);
+const LEASE_DENIED: &str = "it serves no hits, because its key may not use --lease-table. A key of kind cache cannot write tables";
 
 /// What readiness depends on.
 pub(super) struct Dependencies {
@@ -23,6 +25,7 @@ pub(super) struct Dependencies {
     pub(super) store: Arc<Upstream>,
     pub(super) cluster: Option<Arc<Cluster>>,
     pub(super) credentials: Option<CredentialsStore>,
+    pub(super) lease_table_denied: Gauge,
 }
 
 impl Dependencies {
@@ -36,7 +39,18 @@ impl Dependencies {
         readiness.set_ready();
         loop {
             sleep(SHOW_EVERY).await;
-            match self.policies.warning().or_else(|| self.credentials.as_ref()?.warning()) {
+            let serves_hits =
+                self.cluster.as_ref().is_some_and(|cluster| cluster.may_hit(Instant::now()));
+            if serves_hits {
+                self.lease_table_denied.set(0);
+            }
+            let denied = (self.lease_table_denied.get() > 0).then_some(LEASE_DENIED);
+            match self
+                .policies
+                .warning()
+                .or(denied)
+                .or_else(|| self.credentials.as_ref()?.warning())
+            {
                 _ if !readiness.is_ready() => {}
                 Some(warning) => readiness.set_ready_but(warning.to_owned()),
                 None => readiness.set_ready(),

@@ -7,10 +7,11 @@ use crate::{Requester, Route};
 /// The actions with which a cache fetches the items that it stores.
 const FILLS: [&str; 2] = ["GetItem", "BatchGetItem"];
 /// The further actions with which a cache follows tables and their streams.
-const WATCHES: [&str; 7] = [
+const WATCHES: [&str; 8] = [
     "DescribeEndpoints",
     "DescribeStream",
     "DescribeTable",
+    "DescribeTimeToLive",
     "GetRecords",
     "GetShardIterator",
     "ListStreams",

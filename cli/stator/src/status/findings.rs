@@ -1,6 +1,6 @@
 //! The cluster's own findings, and those about its caches and its objects on Kubernetes. Pure.
 
-use stator_admin_api::{ClusterStatus, Commands, Finding, Severity, diagnose};
+use stator_admin_api::{ClusterStatus, Commands, Finding, ProcessMetrics, Severity, diagnose};
 
 use super::{Seen, objects};
 
@@ -20,10 +20,23 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
             )
         })),
     }
+    found.extend(seen.metrics.iter().flat_map(|all| &all.caches).filter_map(of_denied_lease));
     found.extend(crate::replica::findings(&seen.global_tables));
     found.extend(seen.rotation.as_deref().map(crate::replica::rotation_finding));
     found.sort_by_key(|finding| finding.severity);
     found
+}
+
+fn of_denied_lease(cache: &ProcessMetrics) -> Option<Finding> {
+    cache.metrics.as_ref()?.lines().find(|line| *line == "stator_dax_lease_table_denied 1")?;
+    let what =
+        format!("the cache at {} serves no hits: its key may not use --lease-table", cache.name);
+    Some(
+        Severity::Warning.finding(
+            what,
+            "restart it with an administrator's key, or one that may write that table",
+        ),
+    )
 }
 
 /// The server does not know how the user reaches it. A finding that this release also makes gets the user's commands.
