@@ -74,7 +74,7 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
         ),
         Stage::OtherNode => (
             "waiting for other nodes",
-            "check the network, and the disks and processors of the other nodes",
+            "check the network, and the disks and processors of the other nodes. Transactions on the same few items also wait for each other's locks",
             Action::Other,
         ),
         Stage::Compaction => (
@@ -83,7 +83,9 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
             reduce,
         ),
         Stage::Replica => {
-            let remedy = format!("check the disk and the CPU limit of {node}, and its network");
+            let remedy = format!(
+                "check the disk and the CPU limit of {node}, and its network. Transactions on the same few items also wait for each other's locks"
+            );
             return ("in its replica: disk, locks and replication", remedy, Action::Other);
         }
         Stage::Other => ("in an unknown stage", "read the node's log", Action::Other),
