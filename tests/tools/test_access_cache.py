@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -150,6 +151,10 @@ def becomes_hit(read: Callable[..., Json], request: Json, shown: str = "yes") ->
     eventually(holds)
 
 
+def has_item(read: Callable[..., Json], request: Json) -> bool:
+    return "yes" in str(read(**request))
+
+
 @contextmanager
 def native(caller: Caller) -> Iterator[Any]:
     session = botocore.session.get_session()
@@ -237,7 +242,9 @@ def test_a_remembered_decision_covers_no_other_operation_index_or_table(
     ]
     with native(user) as dax, native(admin.at(replica)) as root_dax:
         for call, request in allowed + denied:
-            eventually(lambda call=call, request=request: "yes" in str(getattr(root, call)(**request)))
+            # The index has the item a moment later, and a page without it must not be cached.
+            eventually(partial(has_item, getattr(admin.client("dynamodb"), call), request))
+            getattr(root, call)(**request)
             getattr(root_dax, call)(**deepcopy(request))
         for client in (user.client("dynamodb"), dax) * 3:
             assert [refusal(getattr(client, call), **request) for call, request in allowed] == [None] * 2
