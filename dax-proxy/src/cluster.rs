@@ -82,9 +82,9 @@ pub(crate) use self::writes::WriteTarget;
 use crate::cache::CacheKey;
 
 /// How long a node waits for the answer to a small call.
-const PATIENCE: Duration = Duration::from_millis(500);
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long it waits for the primary to identify a table, which the primary may have to ask the store for.
-const IDENTIFY_PATIENCE: Duration = Duration::from_secs(5);
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This node's part in the cluster.
 pub(crate) struct Cluster {
@@ -221,7 +221,7 @@ impl Cluster {
         let (_, primary) = self.role.primary()?;
         let peer = self.peers.get(primary)?;
         let message = Identify { name };
-        let answer = call(self.transport.as_ref(), peer, &message, IDENTIFY_PATIENCE);
+        let answer = call(self.transport.as_ref(), peer, &message, IDENTIFY_TIMEOUT);
         answer.await.ok()
     }
 
@@ -229,6 +229,6 @@ impl Cluster {
     async fn ask_all<C: Call>(&self, message: &C) -> Vec<Result<C::Answer, PeerError>> {
         let transport = self.transport.as_ref();
         let asked = self.peers.iter();
-        join_all(asked.map(|peer| call(transport, peer, message, PATIENCE))).await
+        join_all(asked.map(|peer| call(transport, peer, message, PEER_TIMEOUT))).await
     }
 }

@@ -51,7 +51,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(500);
 /// How long the stream of a table is read that nobody uses.
 const UNUSED_AFTER: Duration = Duration::from_secs(600);
 /// How long the primary may take to read a stream to its end for a replica.
-const COVER_PATIENCE: Duration = Duration::from_secs(2);
+const COVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a replica asks which streams the primary reads, apart from the start of a session.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 
@@ -145,7 +145,7 @@ impl StreamInvalidation {
             .map(|table| table.read_until.clone());
         let Some(mut read_until) = watched else { return false };
         matches!(
-            timeout(COVER_PATIENCE, read_until.wait_for(|until| *until >= asked)).await,
+            timeout(COVER_TIMEOUT, read_until.wait_for(|until| *until >= asked)).await,
             Ok(Ok(_))
         )
     }

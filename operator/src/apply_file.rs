@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long a table may take to match its manifest.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at a table. It is short, because a local node creates a table in milliseconds.
 const PERIOD: Duration = Duration::from_millis(100);
 
@@ -63,7 +63,7 @@ pub enum ApplyError {
         message: String,
     },
     /// The table did not match its manifest in time.
-    #[error("table {table} does not match its manifest after {} s: {message}", PATIENCE.as_secs())]
+    #[error("table {table} does not match its manifest after {} s: {message}", TIMEOUT.as_secs())]
     TooLate {
         /// The table that the manifest declares.
         table: String,
@@ -204,7 +204,7 @@ async fn apply_table(
     say: &mut (dyn FnMut(String) + Send),
 ) -> Result<(), ApplyError> {
     let name = table.spec.table_name.clone();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let state = match service.describe(&table.spec).await {
             Ok(Some(table)) => ServiceState::Present(Box::new(table)),

@@ -15,21 +15,21 @@ import pytest
 from conftest import create_table
 
 # Seconds that anything may take. The real service needs an hour.
-PATIENCE = int(os.environ.get("STATOR_TEST_PATIENCE", "60"))
+TIMEOUT = int(os.environ.get("STATOR_TEST_TIMEOUT", "60"))
 NO_SUCH_NAME = "no-such-table"
 # The id of a backup, an export or an import: milliseconds since 1970, and eight hexadecimal digits.
 ID = "0[0-9]{13}-[0-9a-f]{8}"
 
 
-def until(what, condition, patience=PATIENCE):
+def until(what, condition, timeout=TIMEOUT):
     """What the condition answers, once that is true."""
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout
     while True:
         found = condition()
         if found:
             return found
-        assert time.monotonic() < deadline, f"not {what} within {patience} s"
-        time.sleep(PATIENCE / 1200)
+        assert time.monotonic() < deadline, f"not {what} within {timeout} s"
+        time.sleep(TIMEOUT / 1200)
 
 
 def second_after(second):
@@ -202,14 +202,14 @@ def window_start(client, table):
     return math.ceil(earliest.timestamp())
 
 
-def restorable(client, table, second, patience=PATIENCE):
+def restorable(client, table, second, timeout=TIMEOUT):
     """Waits until the window of recovery reaches a second."""
 
     def reached():
         latest = recovery(client, table).get("LatestRestorableDateTime")
         return latest is not None and latest.timestamp() >= second
 
-    until(f"{second} restorable", reached, patience)
+    until(f"{second} restorable", reached, timeout)
 
 
 @pytest.fixture(scope="module")

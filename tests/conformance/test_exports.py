@@ -16,7 +16,7 @@ from amazon.ion import simpleion
 from amazon.ion.core import IonType
 from jobs import (
     ID,
-    PATIENCE,
+    TIMEOUT,
     active,
     begin_import,
     every_type,
@@ -344,7 +344,7 @@ def test_an_incremental_export_has_what_changed(client, object_store, tables):
     for removed in ("removed", "brief"):
         client.delete_item(TableName=name, Key={"pk": {"S": removed}})
     end = beginning + 15 * 60
-    restorable(client, name, end, PATIENCE + 15 * 60)
+    restorable(client, name, end, TIMEOUT + 15 * 60)
     client.put_item(TableName=name, Item=item("later", 1))
     table = client.describe_table(TableName=name)["Table"]
     expected = {

@@ -19,7 +19,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, Cluster, Running, free_ports, make_client
 from jobs import (
-    PATIENCE,
+    TIMEOUT,
     Tables,
     active,
     available,
@@ -488,7 +488,7 @@ def test_an_incremental_export_reaches_across_the_changes(world, tables, object_
     second_after(beginning)
     new = {int(one["sk"]["N"]): one for one in grow(world, table)[2]}
     period = {"ExportFromTime": beginning, "ExportToTime": beginning + 15 * 60}
-    restorable(client, table, period["ExportToTime"], PATIENCE + 15 * 60)
+    restorable(client, table, period["ExportToTime"], TIMEOUT + 15 * 60)
     export = client.export_table_to_point_in_time(
         TableArn=client.describe_table(TableName=table)["Table"]["TableArn"],
         S3Bucket=object_store.new_bucket(),

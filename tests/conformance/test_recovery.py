@@ -8,7 +8,7 @@ import pytest
 from conftest import DETECTED
 from jobs import (
     NO_SUCH_NAME,
-    PATIENCE,
+    TIMEOUT,
     Transfers,
     active,
     available,
@@ -163,7 +163,7 @@ def test_the_window_grows_with_the_clock(client, told):
     table = told(three_states)["table"]
     before = recovery(client, table)
     now = time.time()
-    # With the usual patience this also says that it trails by less than a minute.
+    # With the usual timeout this also says that it trails by less than a minute.
     restorable(client, table, now)
     assert recovery(client, table)["EarliestRestorableDateTime"] == before["EarliestRestorableDateTime"]
 
@@ -297,7 +297,7 @@ def test_a_deleted_table_leaves_a_last_backup(client, told, tables):
     assert backup["BackupName"] == f"{table}$DeletedTableBackup"
     assert backup["BackupType"] == "SYSTEM"
     kept = backup["BackupExpiryDateTime"] - backup["BackupCreationDateTime"]
-    assert abs(kept.total_seconds() - 35 * 24 * 60 * 60) <= PATIENCE
+    assert abs(kept.total_seconds() - 35 * 24 * 60 * 60) <= TIMEOUT
     assert client.list_backups(TableName=table)["BackupSummaries"] == []
     available(client, backup["BackupArn"])
     target = tables.new_name()

@@ -10,7 +10,7 @@ from typing import Any
 
 from nodes import Program, free_address, over_json
 
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 class Cache(Program):
@@ -31,7 +31,7 @@ class Cache(Program):
         self.end(signal.SIGKILL)
 
     def metric(self, name: str) -> float:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.ops}/metrics", timeout=PATIENCE_SECONDS) as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.ops}/metrics", timeout=TIMEOUT_SECONDS) as answer:
             lines = answer.read().decode().splitlines()
         return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(f"stator_dax_{name} "))
 
@@ -42,7 +42,7 @@ def outcome(answer: dict[str, Any]) -> str:
 
 
 def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not holds():
         assert time.monotonic() < deadline, what
         time.sleep(0.05)

@@ -10,7 +10,7 @@ from conftest import conformance
 pytestmark = pytest.mark.extended
 
 # The promise, and what a busy machine may add to it.
-PROMISED, PATIENCE = 1, 10
+PROMISED, TIMEOUT = 1, 10
 
 
 class Node(conformance.Running):
@@ -93,7 +93,7 @@ def seen(what, condition):
     """Waits for it, and says how long it took."""
     started = time.monotonic()
     while not condition():
-        assert time.monotonic() < started + PATIENCE, what
+        assert time.monotonic() < started + TIMEOUT, what
         time.sleep(0.01)
     return time.monotonic() - started
 

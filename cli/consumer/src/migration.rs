@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use jiff::Timestamp;
-use stator_client::{Client, Patience};
+use stator_client::{Client, RetryPolicy};
 use stator_kit::task::TaskOwner;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -252,7 +252,7 @@ impl Migration {
     /// the target.
     async fn check_done(&self, plan: &Plan) -> Result<()> {
         let target = describe(&self.target, &self.table).await?;
-        let hasty = Client { patience: Patience::Short, ..Client::clone(&self.source) };
+        let hasty = Client { retry_policy: RetryPolicy::Short, ..Client::clone(&self.source) };
         let source = timeout(FINISHED_SOURCE_TIMEOUT, describe(&hasty, &self.source_table)).await;
         plan.check_done(source.ok().and_then(Result::ok).flatten().as_ref(), target.as_ref())?;
         self.report(Phase::Done, plan.message());

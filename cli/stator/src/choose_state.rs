@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use stator_admin_api::ChooseStateRequest;
-use stator_client::{Patience, maintenance};
+use stator_client::{RetryPolicy, maintenance};
 
 use crate::config::ChooseStateOptions;
 use crate::output::{harmless, print};
@@ -12,7 +12,7 @@ use crate::target::Target;
 
 pub(crate) async fn run(target: &Target, options: ChooseStateOptions) -> Result<ExitCode> {
     let ChooseStateOptions { node, discard } = options;
-    let link = target.link(Patience::Long).await?;
+    let link = target.link(RetryPolicy::Long).await?;
     let chosen =
         maintenance::choose_state(&link.admin, &ChooseStateRequest { node, discard }).await?;
     print(&format!("{}\n", harmless(&chosen))).await?;

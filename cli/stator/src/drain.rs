@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use stator_admin_api::{ClusterStatus, DrainLeadersResponse, Leaving};
 use stator_client::maintenance::nodes::{self, Departure};
-use stator_client::{Client, Patience};
+use stator_client::{Client, RetryPolicy};
 use tokio::time::{Instant, sleep};
 
 use crate::config::DrainOptions;
@@ -31,7 +31,7 @@ pub(crate) async fn run(target: &Target, options: DrainOptions) -> Result<ExitCo
             installation.name()
         );
     }
-    let link = target.link(Patience::Short).await?;
+    let link = target.link(RetryPolicy::Short).await?;
     let admin = &link.admin;
     let cluster = cluster_of(admin).await?;
     require_node(&cluster, &node)?;

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 use stator_consumer::target::{FilesConfig, Store};
 use stator_kit::task::{TaskOwner, blocking};
 use stator_model::{Item, KeySchema};
@@ -53,7 +53,7 @@ pub(crate) async fn run(target: &Target, options: &ExportOptions) -> Result<Exit
         let export = FinishedExport::open(url, options, tasks).await?;
         return write(export.subject(), |pages| export.read(pages), options, tasks).await;
     }
-    let mut link = Box::pin(target.link(Patience::Long)).await?;
+    let mut link = Box::pin(target.link(RetryPolicy::Long)).await?;
     let work = async {
         let table =
             options.name.as_ref().or(options.table.as_ref()).context("no table is named")?;

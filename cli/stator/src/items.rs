@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result, anyhow};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
-use stator_client::{CallError, Client, Patience};
+use stator_client::{CallError, Client, RetryPolicy};
 use stator_kit::text::Encoding;
 use stator_model::json::{item_to_json, parse_item};
 use stator_model::{ApiError, ErrorCode, Item};
@@ -48,7 +48,7 @@ pub(crate) async fn get(target: &Target, options: GetOptions) -> Result<ExitCode
         Some(path) => Some(Input::read(path, Encoding::Unicode, &target.tasks).await?),
         None => Input::of_words(&words),
     };
-    let link = target.link(Patience::Short).await?;
+    let link = target.link(RetryPolicy::Short).await?;
     let table = Table::describe(&link.api, table).await?;
     let key = whole_key(input, &words, &table)?;
     let request =
@@ -88,7 +88,7 @@ pub(crate) async fn put(target: &Target, options: PutOptions) -> Result<ExitCode
         Some(path) => Some(Input::read(path, encoding, &target.tasks).await?),
         None => Input::of_words(&words),
     };
-    let link = target.link(Patience::Short).await?;
+    let link = target.link(RetryPolicy::Short).await?;
     let table = Table::describe(&link.api, table).await?;
     let items = match input {
         Some(input) => input.items(&table.keys, &table.name)?,

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail, ensure};
 use stator_admin_api::ClusterStatus;
 use stator_client::maintenance::{self, Line, Verdict, backup_store, nodes};
-use stator_client::{Client, Patience};
+use stator_client::{Client, RetryPolicy};
 
 use crate::config::{BackupStoreCommand, DrainOptions, MaintenanceCommand};
 use crate::output::{harmless, print, say};
@@ -16,7 +16,7 @@ use crate::{confirm, drain, trim_stream};
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<ExitCode> {
-    let link = || Box::pin(target.link(Patience::Short));
+    let link = || Box::pin(target.link(RetryPolicy::Short));
     let stator = target.commands().stator;
     match command {
         MaintenanceCommand::ReplaceNode { node, address } => {

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, bail};
 use jiff::Timestamp;
 use serde::Serialize;
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::sigv4::AccessKey;
 
@@ -67,7 +67,7 @@ pub(crate) async fn run(target: &Target, options: ReportOptions) -> Result<ExitC
 
 /// Also returns the key that it has signed with.
 async fn collect(target: &Target) -> Result<(Contents, Option<AccessKey>)> {
-    let link = match target.link(Patience::Short).await {
+    let link = match target.link(RetryPolicy::Short).await {
         Err(error) if target.installation.is_none() => return Err(error),
         link => link,
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use stator_client::{CallError, Patience};
+use stator_client::{CallError, RetryPolicy};
 use stator_kit::shutdown::{ShutdownSignal, Signals};
 use stator_kit::task::TaskOwner;
 use stator_kit::tls;
@@ -88,40 +88,48 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     }
     let tasks = TaskOwner::new("stator");
     let target = Target::find(connection, invocation, tasks.clone()).await?;
-    let link = |patience| Box::pin(target.link(patience));
+    let link = |retry_policy| Box::pin(target.link(retry_policy));
     match command {
         Command::Status(options) => Box::pin(status::run(&target, options)).await,
-        Command::Tables(options) => tables::run(&link(Patience::Short).await?.api, options).await,
+        Command::Tables(options) => {
+            tables::run(&link(RetryPolicy::Short).await?.api, options).await
+        }
         Command::CreateTable(options) => {
-            tables::create(&link(Patience::Short).await?.api, options).await
+            tables::create(&link(RetryPolicy::Short).await?.api, options).await
         }
         Command::UpdateTable(options) => {
-            tables::update(&link(Patience::Short).await?.api, options).await
+            tables::update(&link(RetryPolicy::Short).await?.api, options).await
         }
         Command::DeleteTable(options) => {
-            tables::delete(&link(Patience::Short).await?, options, &tasks).await
+            tables::delete(&link(RetryPolicy::Short).await?, options, &tasks).await
         }
-        Command::Top(options) => top::run(&link(Patience::Short).await?, options).await,
+        Command::Top(options) => top::run(&link(RetryPolicy::Short).await?, options).await,
         Command::Usage(options) => Box::pin(usage::run(&target, options)).await,
         Command::Backup(options) => {
-            backups::create(&link(Patience::Short).await?.api, options).await
+            backups::create(&link(RetryPolicy::Short).await?.api, options).await
         }
         Command::Backups(options) => {
-            backups::list(&link(Patience::Short).await?.api, options).await
+            backups::list(&link(RetryPolicy::Short).await?.api, options).await
         }
         Command::DeleteBackup(options) => {
-            backups::delete(&link(Patience::Short).await?.api, options, &tasks).await
+            backups::delete(&link(RetryPolicy::Short).await?.api, options, &tasks).await
         }
         Command::Restore(options) => {
-            backups::restore(&link(Patience::Short).await?.api, options).await
+            backups::restore(&link(RetryPolicy::Short).await?.api, options).await
         }
-        Command::Update(options) => items::update(&link(Patience::Short).await?.api, options).await,
-        Command::Delete(options) => items::delete(&link(Patience::Short).await?.api, options).await,
-        Command::Sql(options) => items::sql(&link(Patience::Short).await?.api, options).await,
+        Command::Update(options) => {
+            items::update(&link(RetryPolicy::Short).await?.api, options).await
+        }
+        Command::Delete(options) => {
+            items::delete(&link(RetryPolicy::Short).await?.api, options).await
+        }
+        Command::Sql(options) => items::sql(&link(RetryPolicy::Short).await?.api, options).await,
         Command::Get(options) => items::get(&target, options).await,
         Command::Put(options) => items::put(&target, options).await,
-        Command::Query(options) => items::query(&link(Patience::Short).await?.api, options).await,
-        Command::Scan(options) => items::scan(&link(Patience::Short).await?.api, options).await,
+        Command::Query(options) => {
+            items::query(&link(RetryPolicy::Short).await?.api, options).await
+        }
+        Command::Scan(options) => items::scan(&link(RetryPolicy::Short).await?.api, options).await,
         Command::Console(options) => console::run(&target, options).await,
         Command::Logs(options) => logs::run(&target, options).await,
         Command::Drain(options) => drain::run(&target, options).await,
@@ -129,11 +137,13 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::Maintenance(command) => Box::pin(maintenance::run(&target, command)).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
-        Command::Access(command) => access::run(&link(Patience::Short).await?.api, &command).await,
-        Command::Keys(command) => crate::keys::run(&link(Patience::Short).await?, command).await,
+        Command::Access(command) => {
+            access::run(&link(RetryPolicy::Short).await?.api, &command).await
+        }
+        Command::Keys(command) => crate::keys::run(&link(RetryPolicy::Short).await?, command).await,
         Command::Audit(command) => crate::audit::run(&command).await,
         Command::Import(options) => {
-            let mut link = link(Patience::Long).await?;
+            let mut link = link(RetryPolicy::Long).await?;
             let work = import::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
@@ -143,13 +153,13 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::Trigger(command) => Box::pin(trigger::run(&target, command)).await,
         Command::Migrate(command) => Box::pin(migrate::manage(&target, command)).await,
         Command::Peer(command) => {
-            peer::run(&link(Patience::Short).await?.admin, command, &tasks).await
+            peer::run(&link(RetryPolicy::Short).await?.admin, command, &tasks).await
         }
         Command::Replica(command) => {
-            replica::run(&link(Patience::Short).await?, command, &tasks).await
+            replica::run(&link(RetryPolicy::Short).await?, command, &tasks).await
         }
         Command::Recover(options) => {
-            recover::run(&link(Patience::Short).await?.admin, options).await
+            recover::run(&link(RetryPolicy::Short).await?.admin, options).await
         }
     }
 }

@@ -14,7 +14,7 @@ use stator_admin_api::{
     ClusterStatus, Commands, Finding, GlobalTableStatus, MetricsResponse, ProcessMetrics,
     ReplicationStatus, Severity,
 };
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 
 use self::cached_tables::CachedTable;
 use crate::config::{Output, StatusOptions};
@@ -77,7 +77,7 @@ pub(crate) struct Details {
 /// The exit code is 3 if something needs attention.
 pub(crate) async fn run(target: &Target, options: StatusOptions) -> Result<ExitCode> {
     let StatusOptions { groups, space, hits, output } = options;
-    let link = target.link(Patience::Short).await;
+    let link = target.link(RetryPolicy::Short).await;
     let seen = match link {
         Err(error) if target.installation.is_none() => return Err(error),
         _ => Seen::look(target, link.as_ref()).await?,

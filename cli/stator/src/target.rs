@@ -10,7 +10,7 @@ use stator_client::credentials::{
     Credentials, Profiles, Side, Source, configured_ca_file, configured_endpoint, default_source,
     named_source, profile_of_environment, region,
 };
-use stator_client::{Client, Patience, is_https};
+use stator_client::{Client, RetryPolicy, is_https};
 use stator_kit::http::{ClientOptions, HttpClient, Proxies};
 use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
@@ -126,7 +126,7 @@ impl Target {
         Ok(Route { http, api, admin, region, forward: None })
     }
 
-    pub(crate) async fn link(&self, patience: Patience) -> Result<Link> {
+    pub(crate) async fn link(&self, retry_policy: RetryPolicy) -> Result<Link> {
         let credentials = async {
             match self.root_key().await? {
                 Some(key) => Ok(Credentials::Key(key)),
@@ -143,7 +143,7 @@ impl Target {
             service,
             credentials: credentials.clone(),
             clock: clock.clone(),
-            patience,
+            retry_policy,
         };
         let api = Arc::new(client(&route.api, "dynamodb"));
         let admin = client(&route.admin, ADMIN_SERVICE_NAME);
@@ -152,7 +152,7 @@ impl Target {
 
     /// Returns a link that goes by the database's time, for commands that read or write the times of workers.
     pub(crate) async fn timed_link(&self) -> Result<Link> {
-        let link = Box::pin(self.link(Patience::Short)).await?;
+        let link = Box::pin(self.link(RetryPolicy::Short)).await?;
         link.clock.follow(&link.api).await;
         Ok(link)
     }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 
 use crate::config::{Output, UsageOptions};
 use crate::kube::Object;
@@ -38,7 +38,7 @@ pub(crate) async fn run(target: &Target, options: UsageOptions) -> Result<ExitCo
         installation.map(|it| &it.cluster).context("--by-namespace needs a cluster on Kubernetes")
     });
     let cluster = cluster.transpose()?;
-    let link = Box::pin(target.link(Patience::Short)).await?;
+    let link = Box::pin(target.link(RetryPolicy::Short)).await?;
     let query = form_urlencoded::Serializer::new(String::new())
         .append_pair("days", &days.to_string())
         .extend_pairs(table.iter().map(|table| ("table", table)))

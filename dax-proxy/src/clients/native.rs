@@ -43,12 +43,12 @@ use crate::read::Projections;
 
 /// How long a preamble or a request may take to arrive once it has begun, and how long the client may take to read an
 /// answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const READ_BYTES: usize = 16 * 1024;
 
 /// How long the node drains the connection after it has refused a partly received request.
-const DISCARD_PATIENCE: Duration = Duration::from_secs(10);
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request that is longer than this is refused at once if its caller is unknown.
 const LARGE_BYTES: usize = 64 * 1024;
@@ -179,7 +179,7 @@ impl Connection<'_> {
             // Nearly every answer is written at once, and then needs neither the clock nor a timer.
             match futures::poll!(&mut write) {
                 Poll::Ready(written) => written?,
-                Poll::Pending => timeout(PATIENCE, write).await.map_err(|_| End::Late)??,
+                Poll::Pending => timeout(TIMEOUT, write).await.map_err(|_| End::Late)??,
             }
             if let Some(end) = end {
                 return Err(end);
@@ -297,7 +297,7 @@ impl Connection<'_> {
         self.buffer = BytesMut::new();
         stream.shutdown().await.ok();
         let (mut rest, mut nowhere) = (stream.take(REQUEST_BYTES_MAX as u64), tokio::io::sink());
-        drop(timeout(DISCARD_PATIENCE, tokio::io::copy(&mut rest, &mut nowhere)).await);
+        drop(timeout(DISCARD_TIMEOUT, tokio::io::copy(&mut rest, &mut nowhere)).await);
     }
 
     async fn answer(
@@ -368,7 +368,7 @@ impl Connection<'_> {
         let read = match started {
             Some(started) => {
                 let read = self.pace.wait_for(read, &self.native.clients.memory);
-                timeout_at(started + PATIENCE, read).await.map_err(|_| End::Late)???
+                timeout_at(started + TIMEOUT, read).await.map_err(|_| End::Late)???
             }
             None => tokio::select! {
                 biased;

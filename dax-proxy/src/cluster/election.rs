@@ -31,7 +31,7 @@ pub(super) const TENURE: Duration = Duration::from_millis(14_250);
 /// How often the holder renews the lease, and how often a replica that hears from the holder reads it.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
 /// The timeout of one call to the API server. Two timeouts, and then a slow read and write, fit into [`TENURE`].
-pub(super) const CALL_PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a replica's promise not to take over is valid.
 const PROMISE: Duration = Duration::from_millis(1_500);

@@ -8,14 +8,14 @@ use tracing::{debug, info, warn};
 
 use super::Cluster;
 use super::election::{
-    Attempt, CALL_PATIENCE, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Step, View,
+    Attempt, CALL_TIMEOUT, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Step, View,
     Wish,
 };
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
 
 /// The timeout for releasing the lease. It allows for a conflicting write, a read and a second write, at one second each.
-const RELEASE_PATIENCE: Duration = Duration::from_millis(3_500);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(3_500);
 /// The maximum number of API calls for releasing the lease.
 const RELEASE_CALLS: usize = 4;
 
@@ -113,7 +113,7 @@ impl Cluster {
         }
         match step {
             Step::Write(attempt) => self.write_lease(store, attempt, removals).await,
-            Step::Create => drop(within_patience(store.write(LeaseRecord::default(), None)).await),
+            Step::Create => drop(within_timeout(store.write(LeaseRecord::default(), None)).await),
             Step::Keep => {
                 self.sessions.with_mandate(|mandate| mandate.listed(&wish.roster));
                 self.sessions.listed(removals);
@@ -134,7 +134,7 @@ impl Cluster {
     /// Returns whether the lease could be read.
     async fn read_lease(&self, store: &dyn LeaseStore) -> bool {
         let sent = Instant::now();
-        let Some(read) = within_patience(store.read()).await else {
+        let Some(read) = within_timeout(store.read()).await else {
             return false;
         };
         let (record, version) = read.unzip();
@@ -155,7 +155,7 @@ impl Cluster {
         let Attempt { record, version, is_renewal, is_in_sync } = attempt;
         // The tenure counts from before the write is sent, so it starts before any other node can see the write and start its wait.
         let sent = Instant::now();
-        let Some(Some(version)) = within_patience(store.write(record.clone(), Some(version))).await
+        let Some(Some(version)) = within_timeout(store.write(record.clone(), Some(version))).await
         else {
             return;
         };
@@ -214,7 +214,7 @@ impl Cluster {
                     Step::Read => drop(self.read_lease(store).await),
                     Step::Write(Attempt { record, version, .. }) => {
                         if let Some(written @ Some(_)) =
-                            within_patience(store.write(record, Some(version))).await
+                            within_timeout(store.write(record, Some(version))).await
                         {
                             return Ok(written);
                         }
@@ -223,7 +223,7 @@ impl Cluster {
             }
             Err(())
         };
-        let released = timeout(RELEASE_PATIENCE, calls).await.unwrap_or(Err(()));
+        let released = timeout(RELEASE_TIMEOUT, calls).await.unwrap_or(Err(()));
         released.inspect_err(|()| warn!("cannot release the lease")).ok()?
     }
 
@@ -239,8 +239,8 @@ impl Cluster {
 }
 
 /// The result of a call to the API server; `None` if it fails or takes too long.
-async fn within_patience<T>(call: impl Future<Output = Result<T, LeaseError>>) -> Option<T> {
-    let result = timeout(CALL_PATIENCE, call).await;
+async fn within_timeout<T>(call: impl Future<Output = Result<T, LeaseError>>) -> Option<T> {
+    let result = timeout(CALL_TIMEOUT, call).await;
     let result = result.unwrap_or_else(|_| Err(LeaseError("the call timed out".to_owned())));
     result.inspect_err(|error| debug!(%error, "the lease cannot be reached")).ok()
 }

@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::forward::{Forward, Forwarded};
 use super::message::{Call, Warm};
 use super::transport::call;
-use super::{Cluster, PATIENCE};
+use super::{Cluster, PEER_TIMEOUT};
 
 /// How long a replica waits for the primary's answer to a fill, before it reads from the store itself.
-const FILL_PATIENCE: Duration = Duration::from_secs(2);
+const FILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting replica checks its lease, or asks whether it has all entries.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// A primary that leaves this many [`Warm`] calls in a row unanswered is taken for release 0.4.
@@ -33,7 +33,7 @@ impl Cluster {
     /// Sends a fill to the primary. `None` if there is no answer, or if this node may no longer store it.
     pub(crate) async fn fill(&self, source: FillSource, request: Forward) -> Option<Forwarded> {
         let peer = self.peers.get(source.primary)?;
-        let answer = self.transport.forward(peer, request, Instant::now() + FILL_PATIENCE);
+        let answer = self.transport.forward(peer, request, Instant::now() + FILL_TIMEOUT);
         let lapsed = async {
             while self.source_of_fills() == Some(source) {
                 sleep(CHECK_EVERY).await;
@@ -41,7 +41,7 @@ impl Cluster {
         };
         let answer = tokio::select! {
             biased;
-            answer = timeout(FILL_PATIENCE, answer) => answer.ok()?.ok()?,
+            answer = timeout(FILL_TIMEOUT, answer) => answer.ok()?.ok()?,
             () = lapsed => return None,
         };
         (answer.status.is_success() && self.source_of_fills() == Some(source)).then_some(answer)
@@ -56,11 +56,11 @@ impl Cluster {
     pub(crate) async fn ask_primary<C: Call>(
         &self,
         message: &C,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Option<C::Answer> {
         let (session, primary) = self.role.primary()?;
         let answer =
-            call(self.transport.as_ref(), self.peers.get(primary)?, message, patience).await;
+            call(self.transport.as_ref(), self.peers.get(primary)?, message, time_limit).await;
         answer.ok().filter(|_| self.session() == Some(session))
     }
 
@@ -71,7 +71,7 @@ impl Cluster {
             sleep(CHECK_EVERY).await;
             let Some(session) = self.role.cold_session() else { continue };
             let answer = self
-                .ask_primary(&Warm { session, pages: self.caches.page_rules() }, PATIENCE)
+                .ask_primary(&Warm { session, pages: self.caches.page_rules() }, PEER_TIMEOUT)
                 .await;
             unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
             if answer == Some(true) || unanswered >= UNANSWERED_MAX {

@@ -9,7 +9,7 @@ use tracing::info;
 use super::election::LeaseStore;
 use super::message::{Freed, Resigned};
 use super::transport::call;
-use super::{Cluster, PATIENCE};
+use super::{Cluster, PEER_TIMEOUT};
 
 impl Cluster {
     /// Stops being the primary, if this node is, and releases the lease.
@@ -25,14 +25,16 @@ impl Cluster {
             .collect();
         let transport = self.transport.as_ref();
         let ended = replicas.iter().map(|&(session, peer)| async move {
-            call(transport, peer?, &Resigned { session }, PATIENCE).await.ok()
+            call(transport, peer?, &Resigned { session }, PEER_TIMEOUT).await.ok()
         });
         let (version, ended) = tokio::join!(self.release(store), join_all(ended));
         if let Some(version) = version.filter(|_| ended.iter().all(Option::is_some)) {
             let freed = Freed { version };
             let peers = replicas.iter().filter_map(|(_, peer)| *peer);
-            join_all(peers.map(|peer| call(transport, peer, &freed, PATIENCE)).collect::<Vec<_>>())
-                .await;
+            join_all(
+                peers.map(|peer| call(transport, peer, &freed, PEER_TIMEOUT)).collect::<Vec<_>>(),
+            )
+            .await;
         }
     }
 

@@ -35,7 +35,7 @@ const BODY_BYTES_MAX: usize = 17 * 1024 * 1024;
 /// How long a body may take to arrive, with its wait for memory.
 const BODY_WAIT: Duration = Duration::from_secs(10);
 /// How long the primary waits for a joining node to answer it: less than that node waits for the primary.
-const JOIN_PATIENCE: Duration = Duration::from_millis(250);
+const JOIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What the rest of this node does for its peers.
 pub(crate) trait PeerHandler: Send + Sync + 'static {
@@ -209,7 +209,7 @@ impl Cluster {
         // again.
         let nothing = Apply { session: number, first: 1, changes: Vec::new() };
         let asked = Instant::now();
-        let heard = call(self.transport.as_ref(), peer, &nothing, JOIN_PATIENCE).await;
+        let heard = call(self.transport.as_ref(), peer, &nothing, JOIN_TIMEOUT).await;
         let is_still_slow = self.sessions.was_slow(&peer.name) && asked.elapsed() > FAST_CALL;
         if is_still_slow || !matches!(heard, Ok(Applied::UpTo(_))) {
             return Admission::Unreachable;

@@ -44,7 +44,7 @@ pub(super) const LEASE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// The longest that a write waits for the sessions. A stalled session ends much sooner, unless the node is stopping.
-const SESSIONS_PATIENCE: Duration = Duration::from_secs(20);
+const SESSIONS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// All sessions while this node is the primary.
 pub(crate) struct ReplicaSessions {
@@ -269,7 +269,7 @@ impl ReplicaSessions {
             let state = self.state.lock();
             state.open.iter().map(|session| (Arc::clone(session), session.last_change())).collect()
         };
-        let deadline = Instant::now() + SESSIONS_PATIENCE;
+        let deadline = Instant::now() + SESSIONS_TIMEOUT;
         for (session, last) in waits {
             let mut done = session.done.subscribe();
             if !matches!(timeout_at(deadline, done.wait_for(|done| *done >= last)).await, Ok(Ok(_)))

@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::election::{CALL_PATIENCE, View};
+use super::election::{CALL_TIMEOUT, View};
 use super::message::{Admission, CacheChange, Enlist, Hello, Join, Leave, Renew, Renewal};
 use super::transport::call;
-use super::{Cluster, PATIENCE};
+use super::{Cluster, PEER_TIMEOUT};
 
 /// How often a replica asks for its lease, which lasts a second.
 const RENEW_EVERY: Duration = Duration::from_millis(300);
@@ -92,7 +92,7 @@ impl Cluster {
             {
                 Some("waiting for the next primary".to_owned())
             }
-            View::Unknown if waited < CALL_PATIENCE => Some("looking for the primary".to_owned()),
+            View::Unknown if waited < CALL_TIMEOUT => Some("looking for the primary".to_owned()),
             View::Other { .. } | View::Unknown | View::Mine => None,
         }
     }
@@ -102,7 +102,7 @@ impl Cluster {
         let peer = self.peers.get(primary)?;
         // Joining drops this node's entries. The lease may name a primary that has stepped down or restarted, so ask it first.
         if enlists && self.role.is_clean() {
-            let greeting = call(self.transport.as_ref(), peer, &Hello, PATIENCE).await.ok()?;
+            let greeting = call(self.transport.as_ref(), peer, &Hello, PEER_TIMEOUT).await.ok()?;
             if !greeting.is_holder {
                 return Some(Admission::NotPrimary);
             }
@@ -119,8 +119,8 @@ impl Cluster {
         }
         let join = Join { session, member: self.me.clone(), listed: self.listed().is_some() };
         let admission = match enlists {
-            true => call(self.transport.as_ref(), peer, &Enlist(join), PATIENCE).await.ok(),
-            false => call(self.transport.as_ref(), peer, &join, PATIENCE).await.ok(),
+            true => call(self.transport.as_ref(), peer, &Enlist(join), PEER_TIMEOUT).await.ok(),
+            false => call(self.transport.as_ref(), peer, &join, PEER_TIMEOUT).await.ok(),
         };
         if admission == Some(Admission::Granted) {
             // By joining, the node has promised that no entry is older than the join. Fills in flight are not stored either,
@@ -140,7 +140,7 @@ impl Cluster {
         };
         let sent = Instant::now();
         let renew = Renew { session, listed: self.listed().is_some() };
-        match call(self.transport.as_ref(), peer, &renew, PATIENCE).await {
+        match call(self.transport.as_ref(), peer, &renew, PEER_TIMEOUT).await {
             Ok(Renewal::Granted { millis, members }) => {
                 self.heard_of(members.iter().map(|member| &member.name));
                 let lease = Duration::from_millis(u64::from(millis));
@@ -164,7 +164,7 @@ impl Cluster {
     /// Tells the primary that nobody needs to wait for this replica any more.
     pub(super) async fn leave(&self, session: u64, primary: usize) {
         if let Some(peer) = self.peers.get(primary)
-            && call(self.transport.as_ref(), peer, &Leave { session }, PATIENCE).await.is_err()
+            && call(self.transport.as_ref(), peer, &Leave { session }, PEER_TIMEOUT).await.is_err()
         {
             tracing::debug!(
                 primary = peer.name,

@@ -17,7 +17,7 @@ use super::election::{LeaseError, LeaseRecord, LeaseStore, Roster, Term, Voucher
 use crate::upstream::Upstream;
 
 /// Shorter than the election's timeout, so that an endpoint which hangs is replaced by the next.
-const PATIENCE: Duration = Duration::from_millis(2_500);
+const TIMEOUT: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct TableLease {
     store: Arc<Upstream>,
@@ -59,7 +59,7 @@ impl TableLease {
         operation: Operation,
         body: Value,
     ) -> Result<Result<Value, ApiError>, LeaseError> {
-        let answer = self.store.call_urgently(operation, body.to_string().into(), PATIENCE).await;
+        let answer = self.store.call_urgently(operation, body.to_string().into(), TIMEOUT).await;
         let answer = answer.map_err(|error| LeaseError(ApiError::from(error).to_string()))?;
         match answer.is_success() {
             true => serde_json::from_slice(&answer.body)

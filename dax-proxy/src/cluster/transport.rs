@@ -58,9 +58,9 @@ pub(crate) async fn call<C: Call>(
     transport: &dyn Transport,
     peer: &Peer,
     message: &C,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<C::Answer, PeerError> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     let body = transport.post(peer, C::PATH, encode(message).into(), deadline).await?;
     decode(&body).map_err(|error| {
         tracing::warn!(peer = %peer.name, path = C::PATH, %error, "a peer's answer cannot be read");

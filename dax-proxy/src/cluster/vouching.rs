@@ -12,10 +12,10 @@ use super::election::{Probe, ROUND, View, Voucher};
 use super::message::{Greeting, Hello, Vouch};
 use super::peer::Peer;
 use super::transport::{PeerError, call};
-use super::{Cluster, PATIENCE};
+use super::{Cluster, PEER_TIMEOUT};
 
 /// The timeout of a request for a promise. It limits the requests in flight to four for each replica.
-const VOUCH_PATIENCE: Duration = Duration::from_secs(1);
+const VOUCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two probes of a doubted peer.
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
@@ -96,7 +96,7 @@ impl Cluster {
 
     async fn ask_to_vouch(&self, peer: &Peer) {
         let (vouch, asked) = (Vouch { holder: self.me.name.clone() }, Instant::now());
-        if let Ok(Some(token)) = call(self.transport.as_ref(), peer, &vouch, VOUCH_PATIENCE).await {
+        if let Ok(Some(token)) = call(self.transport.as_ref(), peer, &vouch, VOUCH_TIMEOUT).await {
             let voucher = Voucher { name: peer.name.clone(), token };
             self.sessions.with_mandate(|mandate| mandate.vouched(voucher, asked));
         }
@@ -104,7 +104,7 @@ impl Cluster {
 
     async fn probe(&self, peer: &Peer) {
         let asked = Instant::now();
-        let probe = match call(self.transport.as_ref(), peer, &Hello, PATIENCE).await {
+        let probe = match call(self.transport.as_ref(), peer, &Hello, PEER_TIMEOUT).await {
             Ok(Greeting { is_stopping: false, .. }) => Probe::Current,
             // A replica in sync may be running, even if DNS does not resolve its name.
             Err(PeerError::Absent) if !self.sessions.in_sync().0.contains(&peer.name) => {

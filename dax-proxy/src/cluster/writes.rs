@@ -17,15 +17,15 @@ use super::transport::{PeerError, call};
 
 /// How long this node waits for all others to settle. The primary may take longer, because it waits for a lease to run out:
 /// then it is asked again, and so are the others, one of which may have become the primary meanwhile.
-const SETTLE_PATIENCE: Duration = Duration::from_secs(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a write waits for a primary, or for certainty that there is none: a promotion takes up to three seconds.
-const ROLE_PATIENCE: Duration = Duration::from_secs(6);
+const ROLE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Pause between two attempts of either.
 const ROLE_PAUSE: Duration = Duration::from_millis(50);
 /// A forwarded write is given up after so many rounds of the election without a session with its primary.
 const UNSEEN_MAX: u32 = 4;
 /// How long the primary may take to answer a forwarded write: longer than it waits for the store and settles.
-const FORWARD_PATIENCE: Duration = Duration::from_secs(28);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(28);
 /// A node that was heard of, and has not said goodbye, counts as running for so long even if its name no longer resolves. If
 /// one has died and the API server has been away since, writes wait for it that long.
 const KNOWN_FOR: Duration = Duration::from_secs(600);
@@ -53,7 +53,7 @@ impl Cluster {
     /// Where a write goes. `None`: it must not be sent, because it could not be settled.
     pub(crate) async fn write_target(&self) -> Option<WriteTarget<'_>> {
         let since = Instant::now();
-        let deadline = since + ROLE_PATIENCE;
+        let deadline = since + ROLE_TIMEOUT;
         loop {
             if self.is_primary() {
                 return Some(WriteTarget::ThisNode);
@@ -99,7 +99,7 @@ impl Cluster {
         peer: &Peer,
         request: Forward,
     ) -> Result<Forwarded, ForwardError> {
-        let deadline = Instant::now() + FORWARD_PATIENCE;
+        let deadline = Instant::now() + FORWARD_TIMEOUT;
         let forwarded = self.transport.forward(peer, request, deadline);
         tokio::select! {
             biased;
@@ -148,7 +148,7 @@ impl Cluster {
         let changes: Vec<CacheChange> =
             changes.iter().cloned().map(CacheChange::dropping).collect();
         let since = Instant::now();
-        let deadline = since + ROLE_PATIENCE;
+        let deadline = since + ROLE_TIMEOUT;
         loop {
             if self.settle_with_peers(&changes, since).await {
                 return true;
@@ -174,7 +174,7 @@ impl Cluster {
             .peers
             .iter()
             .map(|peer| async move {
-                let answer = call(transport, peer, message, SETTLE_PATIENCE).await;
+                let answer = call(transport, peer, message, SETTLE_TIMEOUT).await;
                 (peer, answer)
             })
             .collect();

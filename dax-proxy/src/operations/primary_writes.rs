@@ -19,7 +19,7 @@ use crate::cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, Write
 use crate::upstream::Table;
 
 /// How long a write looks for a primary that takes it. A promotion takes less than three seconds.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Proxy {
     /// Whether a hit may be served now. Callers ask this before they look into the item cache.
@@ -37,7 +37,7 @@ impl Proxy {
         cluster: &Arc<Cluster>,
         call: Call,
     ) -> Answer {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             match cluster.write_target().await {
                 Some(WriteTarget::ThisNode | WriteTarget::NoPrimary) => {

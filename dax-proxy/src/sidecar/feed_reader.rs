@@ -27,7 +27,7 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// are lost.
 const WAIT: Duration = Duration::from_millis(250);
 /// How long the sidecar waits for an answer: not longer than it serves hits.
-const PATIENCE: Duration = Duration::from_millis(900);
+const TIMEOUT: Duration = Duration::from_millis(900);
 /// Time from one question to the next. With many writes, one answer then brings many changes.
 const EVERY: Duration = Duration::from_millis(20);
 /// The same after a question without an answer.
@@ -38,7 +38,7 @@ const REFUSED_EVERY: Duration = Duration::from_secs(1);
 /// without carrying changes out gets two seconds, and then its lease must run out.
 const SETTLES_AFTER: Duration = Duration::from_secs(4);
 /// How long a change waits for the sidecar's own write to the same key, which may be that very change.
-const OWN_WRITE_PATIENCE: Duration = Duration::from_millis(500);
+const OWN_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Changes that wait to be carried out again. With more of them, the sidecar drops everything instead.
 const SETTLING_MAX: usize = 65_536;
 
@@ -157,7 +157,7 @@ impl FeedReader {
             true => encode(&(request, self.table_names())),
             false => encode(&request),
         };
-        let answer = self.upstream.poll(FEED_PATH, question.into(), sent + PATIENCE).await;
+        let answer = self.upstream.poll(FEED_PATH, question.into(), sent + TIMEOUT).await;
         let now = Instant::now();
         heard.settle(self, now);
         match answer.map(|answer| (decode::<FeedAnswer>(answer.body()), answer)) {
@@ -263,7 +263,7 @@ impl Heard {
 
     fn apply(&mut self, feed_reader: &FeedReader, change: Invalidation, now: Instant) {
         if feed_reader.is_undecided(&change) && self.undecided.len() < SETTLING_MAX {
-            self.undecided.push((now + OWN_WRITE_PATIENCE, change.clone()));
+            self.undecided.push((now + OWN_WRITE_TIMEOUT, change.clone()));
         } else {
             feed_reader.carry_out(&change, now);
         }

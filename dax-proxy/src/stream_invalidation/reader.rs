@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use super::streams_api::{self, ItemChange, Position, Positions, Records, Shards};
-use super::{COVER_PATIENCE, READ_EVERY, SILENCE_MAX, StreamError, StreamInvalidation};
+use super::{COVER_TIMEOUT, READ_EVERY, SILENCE_MAX, StreamError, StreamInvalidation};
 use crate::cache::lifetimes::BRIEF;
 use crate::cache::{CacheKey, CachedItem, TableHandle};
 use crate::cluster::Covers;
@@ -142,7 +142,7 @@ impl StreamReader {
     async fn is_covered(&self) -> bool {
         let Some(cluster) = self.invalidation.as_replica() else { return false };
         let covers = Covers { stream_arn: self.arn.clone() };
-        cluster.ask_primary(&covers, COVER_PATIENCE + SILENCE_MAX).await == Some(true)
+        cluster.ask_primary(&covers, COVER_TIMEOUT + SILENCE_MAX).await == Some(true)
     }
 
     /// Reads all shards until an error ends it.

@@ -40,7 +40,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time to open a connection for another protocol than HTTP; as long as HTTP connections have.
-const DIAL_PATIENCE: Duration = Duration::from_secs(2);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An answer is in memory as it arrived, as entries of the cache, and as the client gets it.
 const ANSWER_COPIES: usize = 3;
@@ -311,7 +311,7 @@ impl Upstream {
 
     /// Opens a connection for another protocol than HTTP.
     pub(crate) async fn dial(&self) -> Result<RawConnection, UpstreamError> {
-        match dial(self.endpoints.current().clone(), self.tls.as_ref(), DIAL_PATIENCE).await {
+        match dial(self.endpoints.current().clone(), self.tls.as_ref(), DIAL_TIMEOUT).await {
             Ok(stream) => {
                 self.note_reachable(true, None);
                 Ok(Box::new(stream))

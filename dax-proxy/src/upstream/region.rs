@@ -13,9 +13,9 @@ use tracing::{debug, warn};
 use super::client::{PROBE_INTERVAL, UpstreamStartError, client_options};
 
 /// How long a starting sidecar asks the endpoint for its Region.
-const REGION_PATIENCE: Duration = Duration::from_secs(60);
+const REGION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long it waits for one answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The Region that an endpoint names in its answer to `GET /`: `healthy: dynamodb.REGION.amazonaws.com`.
 ///
@@ -27,12 +27,12 @@ pub(crate) async fn region_of(
     tasks: &TaskOwner,
 ) -> Result<String, UpstreamStartError> {
     let client = HttpClient::new(client_options(endpoint, authorities, tasks)?, tasks);
-    let deadline = Instant::now() + REGION_PATIENCE;
+    let deadline = Instant::now() + REGION_TIMEOUT;
     let mut said = false;
     loop {
         let request = Request::get(endpoint.clone()).body(Bytes::new());
         let request = request.map_err(|_| UpstreamStartError::Region)?;
-        let answer = client.send(request, Instant::now() + ANSWER_PATIENCE).await;
+        let answer = client.send(request, Instant::now() + ANSWER_TIMEOUT).await;
         match answer.map(|answer| region_in(answer.body())) {
             Ok(Some(region)) => return Ok(region),
             Ok(None) => debug!(%endpoint, "the endpoint does not name its region"),

@@ -24,7 +24,7 @@ use crate::cluster::nodes::{Election, Nodes, Reply};
 use crate::fake_store::{Behaviour, FakeStore};
 
 /// How long a change may take to reach the sidecar. Entries do not expire in these tests.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Sidecar {
     running: Running,
@@ -125,7 +125,7 @@ impl Sidecar {
 
     /// Waits until a metric has at least this value; if the value is 0, exactly that.
     async fn reaches(&self, metric: &str, wanted: i64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let value = self.metric(metric).await;
             if (wanted == 0 && value == 0) || (wanted > 0 && value >= wanted) {
@@ -138,7 +138,7 @@ impl Sidecar {
 
     /// Waits until the sidecar answers this value, and from its cache.
     async fn settles(&self, pk: &str, v: Option<&str>) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let read = self.get(pk).await;
             if read.v() == v && read.cache == "hit" {

@@ -14,9 +14,9 @@ use crate::Outcome;
 /// A lane with more requests is crowded. So many clients may each wait for a request without any refusal.
 pub(crate) const CROWD: usize = 256;
 /// A crowded lane is overloaded if its answers take half of this.
-pub(crate) const CROWD_PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const CROWD_TIMEOUT: Duration = Duration::from_secs(1);
 /// A client that leaves sooner has its own reasons, such as a hedged request.
-pub(crate) const PATIENCE_MIN: Duration = Duration::from_millis(200);
+pub(crate) const CLIENT_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 /// No failover takes this long. A queue that is longer than the clients' timeout also gives no answers.
 const SILENCE: Duration = Duration::from_secs(3);
 
@@ -61,7 +61,7 @@ struct Growth {
 struct Evidence {
     since: Instant,
     /// The mean time for which the affected clients were willing to wait.
-    patience: Duration,
+    client_timeout: Duration,
     /// The requests that were lost, or late in a crowd.
     affected: u32,
     /// The other answers.
@@ -89,7 +89,7 @@ impl Ended {
     /// Returns how long the client or the service has waited in vain, if the request was lost to a timeout.
     pub(crate) fn lost_after(&self, now: Instant) -> Option<Duration> {
         let is_lost = matches!(self.outcome, Outcome::TimedOut | Outcome::Abandoned);
-        Some(now - self.arrived).filter(|age| is_lost && *age >= PATIENCE_MIN)
+        Some(now - self.arrived).filter(|age| is_lost && *age >= CLIENT_TIMEOUT_MIN)
     }
 }
 
@@ -138,22 +138,23 @@ impl Detector {
     ) -> Option<Duration> {
         self.evidence.take_if(|evidence| now - evidence.since > EVIDENCE_SPAN_MAX);
         let lost_to_saturation = ended.lost_after(now).filter(|_| is_saturated);
-        let Some(patience) = lost_to_saturation.or_else(|| self.as_evidence(ended, requests, now))
+        let Some(client_timeout) =
+            lost_to_saturation.or_else(|| self.as_evidence(ended, requests, now))
         else {
             if let (Some(evidence), Outcome::Answered) = (&mut self.evidence, ended.outcome) {
                 evidence.unaffected = evidence.unaffected.saturating_add(1);
             }
             return None;
         };
-        let first = Evidence { since: now, patience, affected: 0, unaffected: 0 };
+        let first = Evidence { since: now, client_timeout, affected: 0, unaffected: 0 };
         let evidence = self.evidence.get_or_insert(first);
         evidence.affected = evidence.affected.saturating_add(1);
-        evidence.patience = average(Some(evidence.patience), patience, 4);
+        evidence.client_timeout = average(Some(evidence.client_timeout), client_timeout, 4);
         let is_proof = |evidence: &mut Evidence| {
             now - evidence.since >= EVIDENCE_SPAN_MIN
                 && evidence.affected >= EVIDENCE_COUNT_MIN.max(evidence.unaffected)
         };
-        self.evidence.take_if(is_proof).map(|evidence| evidence.patience)
+        self.evidence.take_if(is_proof).map(|evidence| evidence.client_timeout)
     }
 
     /// Notes an arrival at a lane with `requests`, in a crowded service. Returns whether the lane's growth proves overload.
@@ -183,14 +184,14 @@ impl Detector {
         self.recent.is_some_and(|recent| recent >= time.max(self.unloaded() * 3 / 2))
     }
 
-    /// Returns the patience of the request's client, if the request points to overload.
+    /// Returns the timeout of the request's client, if the request points to overload.
     fn as_evidence(&self, ended: &Ended, requests: usize, now: Instant) -> Option<Duration> {
         if let Some(age) = ended.lost_after(now) {
             let is_jammed = ended.outcome == Outcome::Abandoned && self.silent_for(now) >= SILENCE;
             return (self.queues_for(age / 4) || is_jammed).then_some(age);
         }
         let is_crowded = ended.outcome == Outcome::Answered && requests >= CROWD;
-        (is_crowded && self.queues_for(CROWD_PATIENCE / 2)).then_some(CROWD_PATIENCE)
+        (is_crowded && self.queues_for(CROWD_TIMEOUT / 2)).then_some(CROWD_TIMEOUT)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::Outcome;
-use crate::detector::{CROWD, CROWD_PATIENCE, Detector, Ended, Start, average};
+use crate::detector::{CROWD, CROWD_TIMEOUT, Detector, Ended, Start, average};
 use crate::queue::{Id, Queue};
 use crate::window::Window;
 
@@ -19,8 +19,8 @@ const HELD_MAX: Duration = Duration::from_millis(650);
 const GRACE: Duration = Duration::from_millis(500);
 /// The overload has ended when no request has waited too long for this time.
 const CALM: Duration = Duration::from_secs(5);
-/// The assumed patience grows by a second in this many seconds, because the impatient clients may have gone.
-const PATIENCE_GROWS_IN: u32 = 16;
+/// The assumed timeout grows by a second in this many seconds, because the impatient clients may have gone.
+const CLIENT_TIMEOUT_GROWS_IN: u32 = 16;
 
 /// The state of all lanes together.
 #[derive(Clone, Copy, Debug)]
@@ -66,8 +66,8 @@ pub(crate) struct Lane {
 #[derive(Debug)]
 struct Overload {
     /// How long clients wait for an answer, as last seen.
-    patience: Duration,
-    patience_seen_at: Instant,
+    client_timeout: Duration,
+    timeout_seen_at: Instant,
     window: Window,
     /// The first start under the window. Before it, the requests that were running have to end.
     limited_since: Option<Instant>,
@@ -101,10 +101,10 @@ impl Load {
 }
 
 impl Overload {
-    fn new(patience: Duration, refusals: Refusals, now: Instant) -> Self {
+    fn new(client_timeout: Duration, refusals: Refusals, now: Instant) -> Self {
         Self {
-            patience,
-            patience_seen_at: now,
+            client_timeout,
+            timeout_seen_at: now,
             window: Window::new(),
             limited_since: None,
             refusals,
@@ -113,22 +113,22 @@ impl Overload {
         }
     }
 
-    fn patience(&self, now: Instant) -> Duration {
-        self.patience + (now - self.patience_seen_at) / PATIENCE_GROWS_IN
+    fn client_timeout(&self, now: Instant) -> Duration {
+        self.client_timeout + (now - self.timeout_seen_at) / CLIENT_TIMEOUT_GROWS_IN
     }
 
     /// Requests that are slow by themselves get a longer target, or the window would close on them.
     fn target(&self, unloaded: Duration, now: Instant) -> Duration {
-        TARGET.max(unloaded * 2).min(self.patience(now) / 2)
+        TARGET.max(unloaded * 2).min(self.client_timeout(now) / 2)
     }
 
     fn wait_max(&self, detector: &Detector, load: Load, now: Instant) -> Duration {
-        let spare = (self.patience(now) - self.target(detector.unloaded(), now)) / 2;
+        let spare = (self.client_timeout(now) - self.target(detector.unloaded(), now)) / 2;
         if load.is_crowded() { spare.min(CROWDED_WAIT) } else { spare }
     }
 
     fn held_max(&self, now: Instant) -> Duration {
-        HELD_MAX.min(self.patience(now) * 2 / 3)
+        HELD_MAX.min(self.client_timeout(now) * 2 / 3)
     }
 
     /// Notes that a request waits too long, and returns whether it is refused.
@@ -137,7 +137,7 @@ impl Overload {
             Refusals::None => false,
             // Without answers the lane may be waiting for a failover, after which it can serve everything.
             Refusals::Late(from) => {
-                arrived >= from && detector.silent_for(now) < self.patience(now)
+                arrived >= from && detector.silent_for(now) < self.client_timeout(now)
             }
             Refusals::AtOnce => true,
         };
@@ -189,7 +189,7 @@ impl Lane {
             && load.is_crowded_by(requests)
             && self.detector.keeps_growing(requests, load.is_saturated, now)
         {
-            self.overload = Some(Overload::new(CROWD_PATIENCE, Refusals::AtOnce, now));
+            self.overload = Some(Overload::new(CROWD_TIMEOUT, Refusals::AtOnce, now));
         }
         if self.queue.len() == 0 && self.has_room() {
             return Arrival::Starts(self.start(now));
@@ -229,15 +229,16 @@ impl Lane {
         let requests = self.requests();
         let saturates = load.is_saturated && load.is_crowded_by(requests);
         let Some(overload) = &mut self.overload else {
-            let patience = self.detector.judge(ended, requests, saturates, now);
+            let client_timeout = self.detector.judge(ended, requests, saturates, now);
             let refusals = if saturates { Refusals::AtOnce } else { Refusals::None };
-            self.overload = patience.map(|patience| Overload::new(patience, refusals, now));
+            self.overload =
+                client_timeout.map(|client_timeout| Overload::new(client_timeout, refusals, now));
             return;
         };
         let lost_after = ended.lost_after(now);
         if let Some(age) = lost_after {
-            overload.patience = average(Some(overload.patience(now)), age, 4);
-            overload.patience_seen_at = now;
+            overload.client_timeout = average(Some(overload.client_timeout(now)), age, 4);
+            overload.timeout_seen_at = now;
             overload.expects_retries = true;
             if saturates {
                 overload.refusals = Refusals::AtOnce;

@@ -70,12 +70,12 @@ pub struct Client {
     /// Gives the time for signatures.
     pub clock: SharedClock,
     /// How long a failed call is retried.
-    pub patience: Patience,
+    pub retry_policy: RetryPolicy,
 }
 
 /// How long a call is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
+pub enum RetryPolicy {
     /// Somebody waits: ten seconds, and not at all if the endpoint does not answer.
     Short,
     /// A long job should survive the restart of a node: two minutes.
@@ -147,7 +147,7 @@ impl Client {
     /// Calls an operation that may be executed twice without harm.
     ///
     /// # Errors
-    /// [`CallError`], after as many retries as the client's [`Patience`] allows if they could have helped.
+    /// [`CallError`], after as many retries as the client's [`RetryPolicy`] allows if they could have helped.
     #[boxed]
     pub async fn call(&self, operation: &str, body: Vec<u8>) -> Result<Bytes, CallError> {
         self.retry(operation, body.into(), true).await
@@ -171,8 +171,8 @@ impl Client {
         body: Bytes,
         is_idempotent: bool,
     ) -> Result<Bytes, CallError> {
-        let is_patient = self.patience == Patience::Long;
-        let until = Instant::now() + Duration::from_secs(if is_patient { 120 } else { 10 });
+        let retries_long = self.retry_policy == RetryPolicy::Long;
+        let until = Instant::now() + Duration::from_secs(if retries_long { 120 } else { 10 });
         let mut pause = Pause::default();
         loop {
             let failure = match self.call_once(operation, body.clone()).await {
@@ -183,7 +183,7 @@ impl Client {
                 _ if !is_idempotent && failure.may_have_been_executed() => false,
                 CallError::Refused(error) => error.code.is_retryable(),
                 CallError::Unreachable { outage, .. } => {
-                    is_patient
+                    retries_long
                         && !matches!(outage, Outage::Tls | Outage::UnknownCa | Outage::Certificate)
                 }
                 CallError::Declined(_) | CallError::NotServed { .. } => false,

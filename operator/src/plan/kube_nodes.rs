@@ -9,11 +9,11 @@ use super::{Health, storage_cluster::StorageObservation};
 use crate::crd::Reason;
 
 /// As long as Kubernetes waits before it evicts pods, which is more than a reboot takes.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
 
 /// Whether a kube node counts as lost that has not been ready since that time.
 pub fn is_lost(unready_since: Timestamp, now: Timestamp) -> bool {
-    now.duration_since(unready_since) >= PATIENCE
+    now.duration_since(unready_since) >= GRACE_PERIOD
 }
 
 /// The health of a cluster with a pod on a lost kube node; nothing if there is none.
@@ -24,7 +24,7 @@ pub(super) fn health(observed: &StorageObservation, available: bool) -> Option<H
             "storage node {} is on the Kubernetes node {lost}, which has not been ready for {} minutes or more; if that machine is permanently \
              down, let the pod start elsewhere: kubectl delete node {lost}",
             pod.name,
-            PATIENCE.as_mins()
+            GRACE_PERIOD.as_mins()
         ))
     })?;
     Some(Health::Recoverable { available, reason: Reason::KubeNodeLost, message })

@@ -20,7 +20,7 @@ use crate::crd::{Reason, storage_cluster::NodeReplacement};
 /// After this time without another complete group, somebody should look. A group with much data takes a while.
 const DEADLINE: Duration = Duration::from_secs(3_600);
 /// A node that was accepted may need so long to hear of it. If it has restarted meanwhile, the others have to be asked again.
-const PATIENCE: Duration = Duration::from_secs(30);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// A pod that cannot be scheduled because of its volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,7 +162,7 @@ pub fn volume_claim(pod: &str) -> String {
 
 /// The first node that has to be replaced, and was not accepted yet.
 fn lost(observed: &StorageObservation) -> Option<&NodeView> {
-    let accepted = known(observed).filter(|known| age(known, observed.now) < PATIENCE);
+    let accepted = known(observed).filter(|known| age(known, observed.now) < GRACE_PERIOD);
     let is_accepted = |node: &NodeView| accepted.is_some_and(|known| known.node == node.name);
     let mut nodes = observed.cluster.as_ref().ok()?.nodes.iter();
     nodes.find(|node| does_not_vote(node) && !is_accepted(node))

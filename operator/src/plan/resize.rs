@@ -24,7 +24,7 @@ pub(super) const COPIES: usize = 3;
 /// The format level that lets nodes come and go.
 pub(super) const LEVEL: u8 = 2;
 /// For so long a node counts as leaving although the cluster does not say so: the node that answers may not know yet.
-const PATIENCE: Duration = Duration::from_secs(30);
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// What the operator does next for another number of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl<'a> Change<'a> {
         let asked = || {
             let known = self.known()?;
             let node = self.node(known.leaving.as_ref()?)?;
-            let is_new = report::age(known, self.observed.now) < PATIENCE;
+            let is_new = report::age(known, self.observed.now) < GRACE_PERIOD;
             (is_new && !self.is_wanted(&node.name)).then_some(node)
         };
         told.or_else(asked).map(|node| node.name.as_str())

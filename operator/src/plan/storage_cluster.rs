@@ -1,8 +1,8 @@
 //! Decides how a `StorageCluster` stands, from its pods and from the state that the storage nodes report.
 
+mod grace_period;
 mod health;
 mod observation;
-mod patience;
 mod store;
 
 use std::time::Duration;
@@ -166,7 +166,7 @@ pub fn plan(observed: &StorageObservation) -> StoragePlan {
         }
         _ => health,
     };
-    let mut health = patience::judge_outage(observed, health);
+    let mut health = grace_period::judge_outage(observed, health);
     explain_refusal(observed, &mut health);
     if let Some(RolloutStep::Wait(doubt)) = &correction {
         health.append(&format!("; {doubt}"));

@@ -12,7 +12,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use serde_json::{Value, from_value, json};
-use stator_client::{Client, Patience, credentials::Credentials};
+use stator_client::{Client, RetryPolicy, credentials::Credentials};
 use stator_kit::{
     clock::{SystemWallClock, WallClock as _},
     http::{ClientOptions, HttpClient},
@@ -136,7 +136,7 @@ impl Namespace {
             service: "dynamodb",
             credentials: Credentials::Key(key()),
             clock: clock.clone(),
-            patience: Patience::Long,
+            retry_policy: RetryPolicy::Long,
         };
         let clients = Redirected { clients: SignedClients::new(&tasks, clock, None), api, admin };
         let admin = clients.admin(&clients.admin, "us-east-1", key());

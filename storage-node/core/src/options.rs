@@ -105,7 +105,7 @@ impl Default for StoreTiming {
 
 impl StoreTiming {
     /// Returns how long the cluster waits for missing files, in a store that is a directory or a bucket.
-    pub fn patience(self, is_directory: bool) -> Duration {
+    pub fn grace_period(self, is_directory: bool) -> Duration {
         if is_directory { self.missing_directory } else { self.missing_bucket }
     }
 }

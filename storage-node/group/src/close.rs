@@ -105,7 +105,7 @@ impl Leader {
     }
 
     /// Takes the first three steps, and repeats them while transactions are under way that keep `wanted` open, but not longer than
-    /// `patience`. The group's clock must have reached `wanted`.
+    /// `wait_max`. The group's clock must have reached `wanted`.
     ///
     /// # Errors
     /// As [`Leader::begin_closing`].
@@ -113,10 +113,10 @@ impl Leader {
     pub async fn begin_closing_past(
         &self,
         wanted: Hlc,
-        patience: Duration,
+        wait_max: Duration,
         deadline: Instant,
     ) -> Result<Closing, Refusal> {
-        let until = Instant::now() + patience;
+        let until = Instant::now() + wait_max;
         loop {
             let closing = self.begin_closing(deadline).await?;
             if closing.stamp >= wanted || Instant::now() >= until {

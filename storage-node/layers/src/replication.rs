@@ -27,7 +27,7 @@ use crate::{Usage, VALUE_BYTES};
 
 const NODES: [u32; 3] = [1, 2, 3];
 const WRITERS: [usize; 3] = [1, 32, 256];
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 static REQUESTS: AtomicU64 = AtomicU64::new(0);
 static VALUE: [u8; VALUE_BYTES] = [1; VALUE_BYTES];
@@ -63,7 +63,7 @@ pub(crate) async fn run(duration: Duration) -> Result<()> {
         nodes.push(start(node, folder.path(), &addresses, &owner).await?);
     }
     let lead = NODES.into_iter().zip(&nodes).map(|(group, node)| lead(node, GroupId(group)));
-    let groups = timeout(PATIENCE, try_join_all(lead)).await.context("no leaders")??;
+    let groups = timeout(TIMEOUT, try_join_all(lead)).await.context("no leaders")??;
     for writers in WRITERS {
         let (before, first) = (Usage::now()?, REQUESTS.load(Ordering::Relaxed));
         let writer = |group: &GroupHandle| {
@@ -144,7 +144,7 @@ async fn write(group: GroupHandle, end: Instant) -> Result<()> {
             images: Images { old: None, new: Some(Bytes::from_static(&VALUE)) },
             outcome: Bytes::new(),
         };
-        group.propose(command, end + PATIENCE).await?;
+        group.propose(command, end + TIMEOUT).await?;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::Timing;
 pub(crate) struct Backing {
     lack: Mutex<Option<Lack>>,
     /// How long the leader sends before each silence.
-    patience: Duration,
+    period: Duration,
 }
 
 /// One period without a majority.
@@ -28,7 +28,7 @@ struct Lack {
 
 impl Backing {
     pub(crate) fn new(timing: &Timing) -> Self {
-        Self { lack: Mutex::new(None), patience: timing.election_timeout_max }
+        Self { lack: Mutex::new(None), period: timing.election_timeout_max }
     }
 
     /// Whether this node leads without a majority. It then refuses proposals, and may vote for other candidates.
@@ -38,7 +38,7 @@ impl Backing {
 
     /// Whether the leader must send nothing now.
     pub(crate) fn is_silent(&self) -> bool {
-        self.lack.lock().is_some_and(|lack| is_silent(lack.since.elapsed(), self.patience))
+        self.lack.lock().is_some_and(|lack| is_silent(lack.since.elapsed(), self.period))
     }
 
     /// Ends a silence when a candidate calls. That candidate may be the only other voter, and unable to win.
@@ -58,10 +58,10 @@ impl Backing {
     }
 }
 
-/// Whether a leader is silent after `lacking_for` without a majority. The first silence lasts twice `patience`. Later ones last five
-/// times `patience`, because followers on a slow network wait some extra round trips, which this node cannot measure.
-fn is_silent(lacking_for: Duration, patience: Duration) -> bool {
-    let turn = lacking_for.as_millis() / patience.as_millis().max(1);
+/// Whether a leader is silent after `lacking_for` without a majority. The first silence lasts twice `period`. Later ones last five
+/// times `period`, because followers on a slow network wait some extra round trips, which this node cannot measure.
+fn is_silent(lacking_for: Duration, period: Duration) -> bool {
+    let turn = lacking_for.as_millis() / period.as_millis().max(1);
     turn != 0 && turn % 6 != 3
 }
 

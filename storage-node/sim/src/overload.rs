@@ -27,7 +27,7 @@ use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 const COST: Duration = Duration::from_millis(40);
 /// Requests a second, on three processors. One group has two of a table's four partitions, so its leader is overloaded first.
 const CAPACITY: f64 = 75.0;
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const OVERLOAD: Range<f64> = 2.0..16.0;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -96,9 +96,9 @@ impl History {
         };
         if self.bug == Bug::ServesDepartedClients {
             let answer = node.cluster.tasks.spawn_with_result("request", call);
-            return timeout(PATIENCE, answer).await.ok()?.ok();
+            return timeout(TIMEOUT, answer).await.ok()?.ok();
         }
-        timeout(PATIENCE, Box::pin(call)).await.ok()
+        timeout(TIMEOUT, Box::pin(call)).await.ok()
     }
 
     /// Sends requests through the first `nodes`, at each of `rates` in its seconds.

@@ -15,7 +15,7 @@ use super::{START_LIMIT, alone, create_table};
 /// Each reads all items, so together they ask for many seconds of work.
 const CLIENTS: usize = 500;
 const ITEMS: usize = 3_000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -34,11 +34,11 @@ fn scan() -> Value {
 
 async fn scan_for_ever(client: &Client, counts: &Counts) {
     loop {
-        let count = match timeout(PATIENCE, client.call("Scan", &scan())).await {
+        let count = match timeout(TIMEOUT, client.call("Scan", &scan())).await {
             Ok(Answer::Ok(_)) => &counts.answered,
             Ok(Answer::Refused { code, .. }) => {
                 assert_eq!(code, "ThrottlingException");
-                sleep(PATIENCE / 2).await;
+                sleep(TIMEOUT / 2).await;
                 &counts.refused
             }
             Ok(Answer::NotSent | Answer::Unknown { .. }) | Err(_) => &counts.lost,
@@ -56,7 +56,7 @@ async fn observe(cluster: &NodeProcesses, counts: &Counts) {
         if findings.contains("table loud") && findings.contains("throttled for overload") {
             break;
         }
-        sleep(PATIENCE / 4).await;
+        sleep(TIMEOUT / 4).await;
     }
     let (answered, lost) = (counts.answered.load(Relaxed), counts.lost.load(Relaxed));
     while counts.answered.load(Relaxed) < answered + 50 {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use stator_client::{CallError, Client, Patience, Pause};
+use stator_client::{CallError, Client, Pause, RetryPolicy};
 use stator_model::ErrorCode;
 use tokio::time::Instant;
 
@@ -38,7 +38,8 @@ pub(super) async fn run(
     let mut source = table(&migration.source, &migration.source_table, Side::Source);
     let target = table(&migration.target, &migration.table, Side::Target);
     // A mistyped endpoint should not be retried for minutes.
-    let hasty = Arc::new(Client { patience: Patience::Short, ..Client::clone(&source.client) });
+    let hasty =
+        Arc::new(Client { retry_policy: RetryPolicy::Short, ..Client::clone(&source.client) });
     let described = table(&hasty, &source.name, Side::Source).describe().await?;
     let existing = target.describe().await?;
     if let Some(plan) = &plan {

@@ -19,7 +19,7 @@ const BATCH_ITEMS_MAX: usize = 25;
 /// A quarter of what BatchWriteItem takes, so that a slow connection shows progress.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 /// How long a table without capacity is asked again.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(300);
+const THROTTLED_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(300);
 
 /// An item on its way to the table.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl Writer {
 
     /// Sends a request, and then what the service has not processed of it, until nothing is left.
     async fn write_all(&self, mut request: Vec<u8>) -> Result<(), Failure> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + THROTTLED_TIMEOUT;
         let mut pause = Pause::default();
         loop {
             let answer = self.client.call("BatchWriteItem", request).await?;

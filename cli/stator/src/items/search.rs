@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 use stator_kit::text::{self, Encoding};
 use stator_model::AttributeValue;
 use stator_model::json::parse_item;
@@ -63,7 +63,7 @@ pub(crate) async fn search(target: &Target, options: SearchOptions) -> Result<Ex
             )?
         }
     };
-    let link = Box::pin(target.link(Patience::Short)).await?;
+    let link = Box::pin(target.link(RetryPolicy::Short)).await?;
     let described = Table::describe_if_allowed(&link.api, &table).await?;
     let index = match (&index, described.as_ref().map(Table::vector_indexes).as_deref()) {
         (Some(name), _) => name.as_str(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 use stator_client::credentials::Credentials;
 use stator_consumer::migration::{
     Ended, Metrics, Migration, Phase, Progress, ReadRate, progress as saved_progress,
@@ -39,7 +39,7 @@ pub(crate) async fn run(
     let tasks = TaskOwner::new("stator");
     let connect = async {
         let target = Target::find(connection, invocation, tasks.clone()).await?;
-        let link = Box::pin(target.link(Patience::Long)).await?;
+        let link = Box::pin(target.link(RetryPolicy::Long)).await?;
         anyhow::Ok((command(&target, "finish", &options.migration), link))
     };
     let (finish_command, mut link) = tokio::select! {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use http::Uri;
 use stator_client::credentials::{Credentials, Profiles, Side, Source, local_key, named_source};
-use stator_client::{Client, Patience, is_https};
+use stator_client::{Client, RetryPolicy, is_https};
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{ClientOptions, HttpClient, Proxies};
 use stator_kit::sigv4::{AccessKeyArgs, Secret};
@@ -53,7 +53,7 @@ pub(super) fn clients(
             service: "dynamodb",
             credentials: credentials.clone(),
             clock: Arc::clone(clock),
-            patience: Patience::Long,
+            retry_policy: RetryPolicy::Long,
         })
     }))
 }

@@ -68,21 +68,25 @@ impl Follower<'_> {
     /// Returns `Ok` only after `stop`.
     pub(super) async fn run(&self, stop: &CancellationToken) -> Result<()> {
         // How long to wait for the next stream. `None` before the first.
-        let mut patience = None;
+        let mut grace_period = None;
         loop {
-            let Some(next) = stop.run_until_cancelled(Box::pin(self.next(patience))).await else {
+            let Some(next) = stop.run_until_cancelled(Box::pin(self.next(grace_period))).await
+            else {
                 return Ok(());
             };
             if let Err(error) = &next
-                && patience.is_some()
+                && grace_period.is_some()
             {
                 self.report(&format!("{error:#}"), false).await;
             }
             let (wanted, stream_arn, trigger) = next?;
             let is_enabled = wanted.may_begin && self.settings.stream_arn.is_none();
             // A replay of the disabled stream does not end the wait for the next one.
-            patience =
-                patience.max(Some(if is_enabled { NEXT_STREAM_TIMEOUT } else { Duration::ZERO }));
+            grace_period = grace_period.max(Some(if is_enabled {
+                NEXT_STREAM_TIMEOUT
+            } else {
+                Duration::ZERO
+            }));
             let is_wanted = wanted.stream_arn.as_ref() == Some(&stream_arn);
             let reader = Reader {
                 streams: Arc::clone(&self.streams),
@@ -107,7 +111,7 @@ impl Follower<'_> {
     }
 
     /// Returns the stream to read next, and the trigger for its records.
-    async fn next(&self, patience: Option<Duration>) -> Result<(Wanted, String, Trigger)> {
+    async fn next(&self, grace_period: Option<Duration>) -> Result<(Wanted, String, Trigger)> {
         let (began, replay) = (Instant::now(), self.replay_command());
         loop {
             let wanted = self.wanted().await?;
@@ -116,7 +120,7 @@ impl Follower<'_> {
                 let trigger = self.open(&arn, self.ttl_attribute().await).await?;
                 return Ok((wanted, arn, trigger));
             }
-            match patience {
+            match grace_period {
                 Some(limit) if began.elapsed() < limit => {
                     self.report(STREAM_IS_OFF, true).await;
                     sleep(NEXT_STREAM_POLL_PERIOD).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use jiff::Timestamp;
-use stator_client::Patience;
+use stator_client::RetryPolicy;
 use stator_consumer::reader::{self, Status};
 use stator_consumer::trigger::metrics;
 use stator_kit::ops::{self, Readiness};
@@ -86,7 +86,7 @@ async fn prepare(target: &Target, options: TriggerRunOptions) -> Result<Worker<'
         None => Readiness::new(),
     };
 
-    let mut link = Box::pin(target.link(Patience::Long)).await?;
+    let mut link = Box::pin(target.link(RetryPolicy::Long)).await?;
     let answered = async {
         wait::for_database("the database", &link.api, &settings.table, &readiness).await;
         link.clock.follow(&link.api).await;

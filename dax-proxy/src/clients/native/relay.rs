@@ -24,7 +24,7 @@ use crate::operations::answer_memory;
 use crate::upstream::{AnswerMemory, RawConnection, Upstream, UpstreamError};
 
 /// From a request to its whole answer. A cache node may have to send a batch several times.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The connection to the cluster that belongs to one connection of a client.
 pub(super) struct Relay {
@@ -84,7 +84,7 @@ impl Relay {
                 (upstream.dial().await?, start.into())
             }
         };
-        let asked = timeout(PATIENCE, async {
+        let asked = timeout(TIMEOUT, async {
             line.write_all(&start).await?;
             line.write_all(request).await?;
             line.flush().await?;

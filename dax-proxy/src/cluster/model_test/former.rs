@@ -15,7 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::election::{LeaseError, LeaseRecord, LeaseStore as _, Term, View};
 
 const ROUND: Duration = Duration::from_millis(250);
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 const RULES: Rules = Rules {
     tenure: Duration::from_millis(1_425),
     wait_if_released: Duration::from_millis(1_100),
@@ -63,7 +63,7 @@ impl Former {
                 self.release().await;
             }
             let began = Instant::now();
-            drop(timeout(PATIENCE, self.round(cluster.is_holder() || !is_retiring)).await);
+            drop(timeout(TIMEOUT, self.round(cluster.is_holder() || !is_retiring)).await);
             if !cluster.is_holder() {
                 cluster.step_down();
             }
@@ -126,6 +126,6 @@ impl Former {
             }
             Ok::<(), LeaseError>(())
         };
-        drop(timeout(PATIENCE, released).await);
+        drop(timeout(TIMEOUT, released).await);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// A store that is away for less is no reason to call anybody.
-const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+const GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 /// Most backups are copied by then.
 const USUAL: SignedDuration = SignedDuration::from_mins(5);
 
@@ -51,7 +51,8 @@ pub(super) fn add(observed: &BackupObservation, mut plan: BackupPlan) -> BackupP
     let age = observed.now.duration_since(made_at(&plan.status).unwrap_or(observed.now));
     let again = if age < USUAL { LATER } else { MUCH_LATER };
     plan.again = Some(plan.again.map_or(again, |planned| planned.min(again)));
-    if let Some(problem) = copy.problem.filter(|_| age >= PATIENCE && plan.health == Health::Synced)
+    if let Some(problem) =
+        copy.problem.filter(|_| age >= GRACE_PERIOD && plan.health == Health::Synced)
     {
         let message = format!("the backup is complete, but not in the second store: {problem}");
         plan.health = Health::Recoverable { available: true, reason: Reason::NotCopied, message };

@@ -1,8 +1,8 @@
 //! Decides the health of a storage cluster, and names its cause.
 
 use super::{
-    ClusterView, GroupView, RollbackView, StorageObservation, due_restore, has_formed, patience,
-    store,
+    ClusterView, GroupView, RollbackView, StorageObservation, due_restore, grace_period,
+    has_formed, store,
 };
 use crate::{
     crd::{
@@ -90,7 +90,7 @@ pub(super) fn health(
         None if !bootstrapped_before => {
             Health::Progressing { available, reason: Reason::Starting, message }
         }
-        None if patience::is_brief(observed, unwell, available) => {
+        None if grace_period::is_brief(observed, unwell, available) => {
             Health::Progressing { available, reason: Reason::Recovering, message }
         }
         None => Health::Recoverable { available, reason: trouble, message },

@@ -7,7 +7,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 
 use super::GroupHandle;
 use crate::Timing;
-use crate::peers::patience::slow_disk_time;
+use crate::peers::timeouts::slow_disk_time;
 
 impl GroupHandle {
     /// Returns the round trip within which a majority of the voters answers this node.

@@ -213,7 +213,7 @@ impl Inner {
         // Since when commands have waited, or since when a busy group has had none.
         let (mut since, mut is_overdue) = (Instant::now(), false);
         loop {
-            let patience = {
+            let wait_max = {
                 let (mut proposals, may_share) =
                     (self.proposals.lock(), self.levels.shares_entries());
                 if is_overdue && proposals.next(may_share) == Next::Nothing {
@@ -240,7 +240,7 @@ impl Inner {
                 biased;
                 Some(()) = in_flight.next() => since = Instant::now(),
                 () = self.proposed.notified() => {}
-                () = sleep_until(since + patience.unwrap_or_default()), if patience.is_some() => is_overdue = true,
+                () = sleep_until(since + wait_max.unwrap_or_default()), if wait_max.is_some() => is_overdue = true,
             }
             if self.proposals.lock().is_busy() {
                 // The callers that have arrived in this turn of the runtime queue their commands first.

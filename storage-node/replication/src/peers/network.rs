@@ -28,10 +28,10 @@ use stator_engine::Budget;
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
-use super::patience;
 use super::pipeline::{self, Acknowledgement, Follower, Response};
 use super::prober::Prober;
 use super::screen::answered_vote;
+use super::timeouts;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
 use crate::Execution;
 use crate::backing::Backing;
@@ -202,7 +202,7 @@ impl Peer {
     /// Makes a small call that the peer answers at once, and measures its round trip.
     async fn ask_and_measure(&self, ask: Ask) -> Result<Answer, RPCError<Types>> {
         let sent = Instant::now();
-        let timeout = LATE_ANSWER_MAX + patience::slow_disk_time(self.link.sync_time());
+        let timeout = LATE_ANSWER_MAX + timeouts::slow_disk_time(self.link.sync_time());
         let answer = self.ask(ask, timeout).await?;
         self.link.note_round_trip(sent.elapsed());
         Ok(answer)
@@ -218,7 +218,7 @@ impl Peer {
         let answer = tokio::select! {
             biased;
             answer = self.ask(ask, work_time + flight.time_max()) => answer?,
-            () = patience::silence(&self.link) => {
+            () = timeouts::silence(&self.link) => {
                 return Err(RPCError::Network(NetworkError::from_string("the member is silent")));
             }
         };
@@ -239,9 +239,9 @@ impl Peer {
             self.ask(ask(), Duration::from_secs(1)).await
         } else if count == 0 {
             let call = || self.ask_and_measure(ask());
-            patience::first_of_repeats(self.network.heartbeat_interval, call).await
+            timeouts::first_of_repeats(self.network.heartbeat_interval, call).await
         } else if bytes <= SMALL_BYTES_MAX {
-            self.ask(ask(), patience::answer_time(&self.link) + transfer_time(bytes)).await
+            self.ask(ask(), timeouts::answer_time(&self.link) + transfer_time(bytes)).await
         } else if let Some(count) = self.skip_known(request).boxed().await? {
             return Ok((Answer::Appended, count));
         } else {
@@ -267,10 +267,10 @@ impl Peer {
         let mut end = entries.len();
         while end > 1 {
             let sizes = entries.iter().take(end).rev().map(size_bytes);
-            let (count, bytes) = patience::fitting(sizes, SMALL_BYTES_MAX);
+            let (count, bytes) = timeouts::fitting(sizes, SMALL_BYTES_MAX);
             let ask = append_of(request, end - count..end);
             let flight = self.link.admit(|_| bytes).await;
-            match self.ask_in_bulk(ask, flight, patience::answer_time(&self.link)).await? {
+            match self.ask_in_bulk(ask, flight, timeouts::answer_time(&self.link)).await? {
                 Answer::Appended => return Ok(Some(end)),
                 Answer::Conflict => end /= 2,
                 _ => return Ok(None),
@@ -291,7 +291,7 @@ impl Peer {
             let mut count = 0;
             let size = |limit| {
                 let sizes = request.entries.iter().skip(from).map(size_bytes);
-                let (fitting, bytes) = patience::fitting(sizes, limit);
+                let (fitting, bytes) = timeouts::fitting(sizes, limit);
                 count = fitting;
                 bytes
             };
@@ -309,7 +309,7 @@ impl Peer {
                 },
                 (flight, piece) = &mut admitted, if sent < request.entries.len() => {
                     sent = piece.end;
-                    let (ask, time) = (append_of(request, piece), patience::answer_time(&self.link));
+                    let (ask, time) = (append_of(request, piece), timeouts::answer_time(&self.link));
                     in_flight.push_back(self.ask_in_bulk(ask, flight, time).map(move |answer| (answer, sent)));
                     admitted.set(admit(sent));
                 }

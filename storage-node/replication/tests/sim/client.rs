@@ -79,8 +79,8 @@ impl Client {
     /// request id.
     pub(crate) async fn until_answered(&mut self, mut ask: Ask) -> u64 {
         loop {
-            let patience = if self.number >= WANDERERS { CALL_TIMEOUT / 4 } else { CALL_TIMEOUT };
-            let deadline = Instant::now() + patience;
+            let time_limit = if self.number >= WANDERERS { CALL_TIMEOUT / 4 } else { CALL_TIMEOUT };
+            let deadline = Instant::now() + time_limit;
             let call =
                 SimTransport.call(self.favourite, Service::Data, ask.encode(), deadline).await;
             let answer = match call {

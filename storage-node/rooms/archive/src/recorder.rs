@@ -41,7 +41,7 @@ const FIRST_ROUND_WITHIN: Duration = Duration::from_secs(3);
 /// The recorder interrupts a round after this long to measure the backlog.
 const SLICE: Duration = Duration::from_secs(20);
 /// How long a round waits for transactions that keep a requested timestamp open.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Pauses while the store is unavailable. Each is twice as long as the one before it.
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 const BACK_OFF_MAX: Duration = Duration::from_secs(30);
@@ -207,7 +207,7 @@ impl<'a> Recorder<'a> {
             return Ok(None);
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let closing = self.leader.begin_closing_past(wanted, PATIENCE, deadline).await?;
+        let closing = self.leader.begin_closing_past(wanted, TIMEOUT, deadline).await?;
         let mut work = self.survey().await?;
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {

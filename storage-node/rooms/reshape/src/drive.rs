@@ -16,7 +16,7 @@ use super::{Reshape, Reshaper};
 use crate::plan::may_merge;
 
 /// A reshape is given up that gets no further for so long, unless it waits for a backup.
-const PATIENCE: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause after a step that could do nothing.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Pause after a hand-over that has stopped the writes in vain.
@@ -43,12 +43,12 @@ enum Stepped {
 impl Reshaper {
     /// Drives a reshape through its steps. Returns when it is over, or this node no longer leads.
     pub(super) async fn drive_reshape(&self, name: &ReshapeName) -> End {
-        let mut patient_until = Instant::now() + PATIENCE;
+        let mut stall_deadline = Instant::now() + STALL_TIMEOUT;
         while let Some(reshape) = self.reshape_named(name).filter(|_| self.cluster.leads_meta()) {
-            let is_stuck = Instant::now() >= patient_until;
+            let is_stuck = Instant::now() >= stall_deadline;
             let stepped = match reshape.row.step {
                 StepRow::Preparing if is_stuck => self.give_up(&reshape, End::Stuck).await,
-                StepRow::Preparing => self.prepare(&reshape, &mut patient_until).await,
+                StepRow::Preparing => self.prepare(&reshape, &mut stall_deadline).await,
                 StepRow::HandingOver => self.hand_to_successors(&reshape).await,
                 StepRow::Withdrawing => self.withdraw(&reshape).await,
             };
@@ -73,7 +73,7 @@ impl Reshaper {
     async fn prepare(
         &self,
         reshape: &Reshape,
-        patient_until: &mut Instant,
+        stall_deadline: &mut Instant,
     ) -> Result<Stepped, Refusal> {
         let (table, id) = (&reshape.table, reshape.row.id());
         // Whoever deletes the table or an index waits for this.
@@ -83,7 +83,7 @@ impl Reshaper {
         match self.ask_sources(reshape, ReshapeAsk::Prepare).await? {
             ReshapeAnswer::Ready => {}
             ReshapeAnswer::Copying => {
-                *patient_until = Instant::now() + PATIENCE;
+                *stall_deadline = Instant::now() + STALL_TIMEOUT;
                 return Ok(Stepped::Further);
             }
             ReshapeAnswer::Lost => return self.give_up(reshape, End::Lost).await,
@@ -97,7 +97,7 @@ impl Reshaper {
                 && !sources.iter().any(|source| copied.contains(&source.partition_id))
         };
         if !is_free(&self.cluster.catalog.current(), table) {
-            *patient_until = Instant::now() + PATIENCE;
+            *stall_deadline = Instant::now() + STALL_TIMEOUT;
             return Ok(Stepped::Waits(PAUSE));
         }
         // A restore waits for the group of each successor, so that group must be archiving already.
@@ -111,7 +111,7 @@ impl Reshaper {
                 .iter()
                 .any(|row| row.id() > id && row.target().is_some())
             {
-                *patient_until = Instant::now() + PATIENCE;
+                *stall_deadline = Instant::now() + STALL_TIMEOUT;
             }
             return Ok(Stepped::Waits(PAUSE));
         }

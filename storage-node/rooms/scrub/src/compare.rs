@@ -19,7 +19,7 @@ use super::Scrubber;
 const MEETING_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the node tries to get a verdict on one piece. That covers an election, and the restart of another node.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a mismatch must be seen, and the pause between attempts. A mismatch caused by a memory
 /// fault or a table's removal does not recur.
 const CONFIRMATIONS: u32 = 3;
@@ -62,7 +62,7 @@ impl Comparer {
             return Verdict::Unknown;
         };
         let (mut outvoted, mut disputed) = (0, 0);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             let log_index = *replica.applied().borrow() + self.lead;
             let Some((own, others)) = meet(scrubber, &replica, voters, log_index, start).await

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const NODE: NodeId = NodeId(1);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Answers with 64 copies of the payload once the semaphore has a permit. The `Arc`'s count shows how many calls are running.
 struct Repeater(Arc<Semaphore>);
@@ -68,7 +68,7 @@ impl Pair {
 
     async fn call(&self, service: Service, payload: &[u8]) -> Result<Bytes, TransportError> {
         self.client
-            .call(NODE, service, Bytes::copy_from_slice(payload), Instant::now() + PATIENCE)
+            .call(NODE, service, Bytes::copy_from_slice(payload), Instant::now() + TIMEOUT)
             .await
     }
 
@@ -163,7 +163,7 @@ async fn pings_keep_an_idle_stream_open() {
     let mut opening = [0; 24];
     peer.read_exact(&mut opening).await.unwrap();
     assert_eq!(&opening, b"STATOR/3\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07");
-    timeout(PATIENCE, pipe::Pipe::default().run(Box::new(peer), &|_, _| Ok(()))).await.unwrap_err();
+    timeout(TIMEOUT, pipe::Pipe::default().run(Box::new(peer), &|_, _| Ok(()))).await.unwrap_err();
     assert!(!caller.is_closed());
 }
 

@@ -137,8 +137,8 @@ fn a_write_whose_caller_has_gone_is_dropped_and_holds_nobody_up() {
         let hot = Hot::begin(FormatLevel::NEWEST).await;
         let writes = [1, 2, 3].map(|id| hot.count(id, None));
         // The first caller leaves while it waits. The second leaves while its round is in flight.
-        let patience = [MOMENT / 2, MOMENT + Duration::from_millis(1), MOMENT * 100];
-        let send = |at: usize| timeout(patience[at], hot.send(&writes[at], at as u128));
+        let time_limit = [MOMENT / 2, MOMENT + Duration::from_millis(1), MOMENT * 100];
+        let send = |at: usize| timeout(time_limit[at], hot.send(&writes[at], at as u128));
         let (answers, entries) = hot.queued(join_all([0, 1, 2].map(send))).await;
         assert!(matches!(answers[..], [Err(_), Err(_), Ok(Ok(_))]), "{answers:?}");
         assert_eq!((entries, hot.end().await), (1, Counter { count: 2, id: 3 }));

@@ -19,7 +19,7 @@ use stator_harness::{EmptyProcess, Line, simulate};
 
 /// The administrator needs this long to react, and as long again after each step.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {
@@ -161,7 +161,7 @@ impl Administrator {
 
     /// Follows the findings until the status has reported nothing twice. Timestamps in the future only end with time.
     async fn follow_findings(&mut self) -> Outcome {
-        let (deadline, mut quiet) = (Instant::now() + PATIENCE, 0);
+        let (deadline, mut quiet) = (Instant::now() + TIMEOUT, 0);
         while quiet < 2 {
             self.wait(LOOK_EVERY).await;
             let asked = self.world.nodes.any_node().await;

@@ -23,7 +23,7 @@ use crate::processors::Processors;
 use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
 use crate::{Options, machine, median};
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 3;
 /// The longest pause before the second attempt. It doubles for the third.
 const BACKOFF: Duration = Duration::from_millis(50);
@@ -228,7 +228,7 @@ impl Load {
             }
             let number = usize::try_from(self.attempts.fetch_add(1, Relaxed)).unwrap_or(0);
             let node = &self.nodes[number % self.nodes.len()];
-            let sent = timeout(PATIENCE, node.send(&request)).await;
+            let sent = timeout(TIMEOUT, node.send(&request)).await;
             let Ok(Ok((status @ ..500, answer))) = sent else { continue };
             let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
             let code = answer["__type"].as_str().and_then(|name| name.rsplit('#').next());

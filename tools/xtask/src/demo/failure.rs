@@ -19,7 +19,7 @@ use crate::pair::local_command;
 use crate::process::{OwnedChild, workspace_root};
 
 /// How soon Ctrl-C, or the end of a program, is noticed.
-const PATIENCE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Every wait of the script has a deadline, so this ends.
 pub(super) fn show(
@@ -29,7 +29,7 @@ pub(super) fn show(
     stop: &AtomicBool,
 ) -> Result<()> {
     let (ours, theirs) = UnixStream::pair().context("no socket for the clients")?;
-    ours.set_read_timeout(Some(PATIENCE))?;
+    ours.set_read_timeout(Some(POLL_INTERVAL))?;
     let mut script = OwnedChild::start(
         "the clients",
         local_command(python, &addresses.first.api)
@@ -55,7 +55,7 @@ pub(super) fn show(
         }
         match orders.read_line(&mut order) {
             // The script is about to end.
-            Ok(0) => std::thread::sleep(PATIENCE),
+            Ok(0) => std::thread::sleep(POLL_INTERVAL),
             Ok(_) => {
                 carry_out(std::mem::take(&mut order).trim_end(), programs)?;
                 (&ours).write_all(b"\n").context("cannot answer the clients")?;

@@ -176,7 +176,7 @@ pub(super) fn soaks() -> Result<()> {
 pub(super) fn unrest() -> Result<()> {
     run(pytest("conformance", "unrest")?
         .args(["--cluster", "--unrest", "-m", "not long"])
-        .env("STATOR_TEST_PATIENCE", "240"))
+        .env("STATOR_TEST_TIMEOUT", "240"))
 }
 
 pub(super) fn regions() -> Result<()> {

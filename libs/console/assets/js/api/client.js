@@ -8,7 +8,7 @@ const DEADLINE_MS = 30_000;
 const ATTEMPTS_MAX = 5;
 const STREAM_OPERATIONS = ["DescribeStream", "GetShardIterator", "GetRecords"];
 const QUERY_VERSIONS = { iam: "2010-05-08", sts: "2011-06-15" };
-const PATIENCE_MS = 2 * 60_000;
+const TIMEOUT_MS = 2 * 60_000;
 
 /** `code` is the name of DynamoDB's error, or `NoAnswer`. `body` is the whole answer. */
 class ApiError extends Error {
@@ -72,7 +72,7 @@ export class Client {
 
   /** For work on many items, which is expected to use up a table's capacity. The signal ends only the waiting, never a request. */
   async callPatiently(operation, input, signal) {
-    const deadline = performance.now() + PATIENCE_MS;
+    const deadline = performance.now() + TIMEOUT_MS;
     for (;;) {
       signal?.throwIfAborted();
       try {

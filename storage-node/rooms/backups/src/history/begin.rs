@@ -55,7 +55,7 @@ impl Backups {
         let is_other = row.location.as_ref().is_some_and(|known| *known != store.to_string());
         let waited = Duration::from_millis(now.saturating_sub(since_millis));
         let is_given_up = demand.given_up == Some(row.history.number)
-            || waited >= self.timing.patience(store.is_directory());
+            || waited >= self.timing.grace_period(store.is_directory());
         if !is_other && !is_given_up {
             return Err(JobError::Transient(STORE_LACKS_FILES.to_owned()));
         }

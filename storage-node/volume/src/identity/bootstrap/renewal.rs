@@ -27,7 +27,7 @@ use crate::identity::volume::VolumeIdentity;
 /// How long a member may take to ask all nodes, and the catalog.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node stays away from its groups for a repair that is refused. They elect other leaders within that time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ABSENCE_MAX: Duration = Duration::from_secs(5);
 
 /// The request of a damaged node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ impl Bootstrap {
             token,
             found_at_millis,
         });
-        let mut until = Instant::now() + PATIENCE;
+        let mut until = Instant::now() + ABSENCE_MAX;
         let waits = |why: &str| {
             let reason = format!("the data of this node is damaged, and its repair waits: {why}");
             self.set_outcome(Outcome::Waiting(reason));
@@ -110,7 +110,7 @@ impl Bootstrap {
                     }
                     // The others are all well, so they do without this node while they check their data.
                     Some(Answer::NotAdmitted { is_final: false, reason }) => {
-                        (why, until) = (reason, Instant::now() + PATIENCE);
+                        (why, until) = (reason, Instant::now() + ABSENCE_MAX);
                         break;
                     }
                     Some(Answer::NotAdmitted { reason, .. }) => why = reason,
