@@ -43,7 +43,7 @@ pub use self::items::{
 };
 use self::load::{LoadAnswer, LoadMessage};
 pub use self::readers::{
-    BackfillMessage, BackfillProgress, Parcel, ParcelChange, SetReadersMessage,
+    BackfillMessage, BackfillProgress, IndexBatch, IndexBatchChange, SetReadersMessage,
 };
 use self::reshape::{ReshapeAnswer, ReshapeMessage};
 use self::scrub::{ScrubAnswer, ScrubRequest};
@@ -103,7 +103,7 @@ pub enum DataRequest {
     /// Read a stream in partitions of one group.
     Stream(StreamMessage),
     /// Apply changes to a global index.
-    Deliver(Parcel),
+    Deliver(IndexBatch),
     /// Carry the next existing items of a partition to a new global index.
     Backfill(BackfillMessage),
     /// Book what was consumed, and deal shares of throughput. Only the leader of the group does so.

@@ -90,7 +90,7 @@ impl Database {
                 streams.stream_for_router(ask).await.map(DataAnswer::Stream)
             }
             DataRequest::StreamReaders(id) => Ok(DataAnswer::StreamReaders(streams.readers.of(id))),
-            DataRequest::Deliver(parcel) => indexes.take_parcel(parcel).await.map(done),
+            DataRequest::Deliver(batch) => indexes.take_index_batch(batch).await.map(done),
             DataRequest::Backfill(ask) => {
                 indexes.backfill_as_leader(&ask).await.map(DataAnswer::Backfilled)
             }

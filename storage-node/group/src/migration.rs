@@ -17,20 +17,20 @@ use stator_table::keys::{KeyRange, borrowed, epoch_of, in_epoch, set_epoch};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Keys and bytes of one parcel. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
-const PARCEL_KEYS_MAX: usize = 1_024;
-/// The most bytes of one parcel, on a fast network.
-pub const PARCEL_SIZE_BYTES_MAX: usize = 512 << 10;
-/// The size of a parcel on a busy node. Client writes wait for the same log sync as the parcel.
+/// Keys and bytes of one batch. Its entry is applied within milliseconds, so the writes of clients need not wait for it.
+const BATCH_KEYS_MAX: usize = 1_024;
+/// The most bytes of one batch, on a fast network.
+pub const BATCH_SIZE_BYTES_MAX: usize = 512 << 10;
+/// The size of a batch on a busy node. Client writes wait for the same log sync as the batch.
 const PACED_SIZE_BYTES: usize = 128 << 10;
 /// Bytes of the keys that wait to be sent again. Beyond it, clients write faster than the migration can follow.
 const WRITTEN_SIZE_BYTES_MAX: usize = 32 << 20;
 
-/// Returns the size of a parcel on a busy node. It grows with the `round_trip`, because only one parcel is in flight.
+/// Returns the size of a batch on a busy node. It grows with the `round_trip`, because only one batch is in flight.
 #[must_use]
-pub fn paced_parcel_size_bytes(round_trip: Duration) -> usize {
+pub fn paced_batch_size_bytes(round_trip: Duration) -> usize {
     let millis = usize::try_from(round_trip.as_millis()).unwrap_or(usize::MAX);
-    PACED_SIZE_BYTES.saturating_mul(millis).clamp(PACED_SIZE_BYTES, PARCEL_SIZE_BYTES_MAX)
+    PACED_SIZE_BYTES.saturating_mul(millis).clamp(PACED_SIZE_BYTES, BATCH_SIZE_BYTES_MAX)
 }
 
 /// Keys with their values. `None` for a key that was removed.
@@ -72,13 +72,13 @@ pub struct Unsent {
     unread: VecDeque<KeyRange>,
     /// The number of leading ranges of `unread` in which the target may have items from an earlier migration.
     uncompared: usize,
-    /// The keys of the last parcel, until it has arrived.
+    /// The keys of the last batch, until it has arrived.
     in_flight: Vec<Bytes>,
-    /// Whether the writes of clients took more than half of the last parcel, and so slowed the scan.
+    /// Whether the writes of clients took more than half of the last batch, and so slowed the scan.
     is_crowded: bool,
 }
 
-/// A migration with what its parcels say of it.
+/// A migration with what its batches say of it.
 #[derive(Debug)]
 pub struct Migration {
     /// See `ReshapeRow::id`.
@@ -87,8 +87,8 @@ pub struct Migration {
     pub term: u64,
     /// The number by which the target tells this migration from earlier ones.
     pub id: u64,
-    /// How many parcels were sent.
-    pub parcels: u64,
+    /// How many batches were sent.
+    pub batches: u64,
     /// The keys that are left to send.
     pub unsent: Unsent,
 }
@@ -101,7 +101,7 @@ impl Migration {
 }
 
 impl Watch {
-    /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first parcel.
+    /// Begins a migration of `ranges`. It misses writes that are under way, so wait for those before the first batch.
     pub fn begin(&self, ranges: Vec<KeyRange>) -> Unsent {
         let unread = ranges.iter().cloned().collect();
         let written = Arc::new(Written {
@@ -154,7 +154,7 @@ impl Keys {
 }
 
 impl Unsent {
-    /// Makes the scan wait until all ranges are compared with the target. Call it before the first parcel.
+    /// Makes the scan wait until all ranges are compared with the target. Call it before the first batch.
     pub fn compare_first(&mut self) {
         self.uncompared = self.unread.len();
     }
@@ -194,7 +194,7 @@ impl Unsent {
             if listed.remove(&key) != Some(xxh3_64(&value)) {
                 differing.push(Bytes::copy_from_slice(&key));
             }
-            if differing.len() >= PARCEL_KEYS_MAX {
+            if differing.len() >= BATCH_KEYS_MAX {
                 last = key;
                 break;
             }
@@ -205,9 +205,9 @@ impl Unsent {
         Ok(())
     }
 
-    /// Whether enough keys wait to fill a parcel.
-    pub fn has_full_parcel(&self) -> bool {
-        self.written.keys.lock().waiting.len() >= PARCEL_KEYS_MAX
+    /// Whether enough keys wait to fill a batch.
+    pub fn has_full_batch(&self) -> bool {
+        self.written.keys.lock().waiting.len() >= BATCH_KEYS_MAX
     }
 
     /// Whether the set of written keys overflowed, which invalidates the migration.
@@ -226,12 +226,12 @@ impl Unsent {
         self.unread.is_empty().then_some(waiting + self.in_flight.len())
     }
 
-    /// Whether one more parcel may be enough.
+    /// Whether one more batch may be enough.
     pub fn is_nearly_done(&self) -> bool {
-        self.left().is_some_and(|left| left <= PARCEL_KEYS_MAX)
+        self.left().is_some_and(|left| left <= BATCH_KEYS_MAX)
     }
 
-    /// Reads the next parcel. Unless [`Unsent::arrived`] is called, its keys are sent again.
+    /// Reads the next batch. Unless [`Unsent::arrived`] is called, its keys are sent again.
     pub fn next(
         &mut self,
         engine: &dyn Engine,
@@ -240,7 +240,7 @@ impl Unsent {
         self.written.keys.lock().extend(self.in_flight.drain(..));
         let (mut entries, mut size_bytes) = (Entries::new(), 0_usize);
         let has_room = |entries: &Entries, size_bytes: usize| {
-            entries.len() < PARCEL_KEYS_MAX && size_bytes < size_bytes_max
+            entries.len() < BATCH_KEYS_MAX && size_bytes < size_bytes_max
         };
         while has_room(&entries, size_bytes) {
             let Some(key) = self.written.keys.lock().pop() else { break };
@@ -253,7 +253,7 @@ impl Unsent {
             size_bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
             entries.push((key, value));
         }
-        self.is_crowded = entries.len() > PARCEL_KEYS_MAX / 2 || size_bytes > size_bytes_max / 2;
+        self.is_crowded = entries.len() > BATCH_KEYS_MAX / 2 || size_bytes > size_bytes_max / 2;
         while let Some(range) = self.unread.front_mut().filter(|_| self.uncompared == 0) {
             let from = range.clone();
             let (lower, upper) = borrowed(&from);
@@ -275,7 +275,7 @@ impl Unsent {
         Ok(entries)
     }
 
-    /// Notes that the target has taken the last parcel, so that its keys are not sent again.
+    /// Notes that the target has taken the last batch, so that its keys are not sent again.
     pub fn arrived(&mut self) {
         self.in_flight.clear();
     }
@@ -300,7 +300,7 @@ pub fn list(
     let ((lower, upper), mut listed, mut size_bytes, mut read_bytes) =
         (borrowed(&range), Vec::new(), 0, 0);
     for row in
-        state.scan(Keyspace::Items, lower, upper, Direction::Forward).take(4 * PARCEL_KEYS_MAX)
+        state.scan(Keyspace::Items, lower, upper, Direction::Forward).take(4 * BATCH_KEYS_MAX)
     {
         let (key, value) = row?;
         (size_bytes, read_bytes) = (size_bytes + key.len(), read_bytes + value.len());
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_ends_equal_although_keys_change_and_parcels_or_their_answers_are_lost() {
+    fn a_copy_ends_equal_although_keys_change_and_batches_or_their_answers_are_lost() {
         for seed in 0..8 {
             let (random, engine, watch) =
                 (SeededRandom::new(seed), MemoryEngine::new(), Watch::default());
@@ -351,7 +351,7 @@ mod tests {
             for round in 1.. {
                 let fate = random.below(4);
                 for (key, value) in unsent
-                    .next(&engine, PARCEL_SIZE_BYTES_MAX)
+                    .next(&engine, BATCH_SIZE_BYTES_MAX)
                     .unwrap()
                     .into_iter()
                     .filter(|_| fate > 0)
@@ -407,8 +407,8 @@ mod tests {
     }
 
     #[test]
-    fn parcels_beside_clients_are_small_only_on_a_fast_network() {
-        let kib = |millis| paced_parcel_size_bytes(Duration::from_millis(millis)) >> 10;
+    fn batches_beside_clients_are_small_only_on_a_fast_network() {
+        let kib = |millis| paced_batch_size_bytes(Duration::from_millis(millis)) >> 10;
         assert_eq!([0, 1, 2, 50].map(kib), [128, 128, 256, 512]);
     }
 }

@@ -27,7 +27,7 @@ pub enum Stage {
     Filling {
         /// Names the one leader of the sources that may send items.
         migration: u64,
-        /// The last parcel that was taken.
+        /// The last batch that was taken.
         number: u64,
     },
     /// It has all its items, and takes requests.

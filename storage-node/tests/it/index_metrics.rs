@@ -107,7 +107,7 @@ async fn metrics_show_how_far_an_index_is_filled_and_how_far_it_is_behind() {
     scene.until(PROGRESS, |part| part.is_none()).await;
     scene.until(DELIVERED, |count| count == Some(0.0)).await;
 
-    // A partition of the index takes no parcel while its marks are latched.
+    // A partition of the index takes no index batch while its marks are latched.
     let table = database.cluster.catalog().table("orders").unwrap();
     let mut marks: BTreeMap<u32, Vec<Bytes>> = BTreeMap::new();
     for target in &table.row.global_indexes[0].partitions {

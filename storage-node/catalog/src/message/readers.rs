@@ -24,7 +24,7 @@ pub struct SetReadersMessage {
 
 /// Changes from one partition of a table for one partition of a global index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Parcel {
+pub struct IndexBatch {
     /// The table's name.
     pub table: String,
     /// The partition of the index.
@@ -34,12 +34,12 @@ pub struct Parcel {
     /// Time left for the request.
     pub deadline_millis: u32,
     /// In the order of the source's change log.
-    pub changes: Vec<ParcelChange>,
+    pub changes: Vec<IndexBatchChange>,
 }
 
 /// One change of an index's entries.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ParcelChange {
+pub struct IndexBatchChange {
     /// Position in the source's change log.
     pub position: ChangePosition,
     /// Key of the entry to remove, before the put.

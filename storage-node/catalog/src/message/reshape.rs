@@ -28,12 +28,12 @@ pub enum ReshapeAsk {
     /// To the group of the sources: tell whether they have ended. The catalog no longer allows it.
     Withdraw(ReshapeName),
     /// To the group of the successor that the items migrate to.
-    Fill(ReshapeName, ItemParcel),
+    Fill(ReshapeName, ItemBatch),
     /// To the group of the successor: serve. The sources have ended at this timestamp.
     Open(ReshapeName, u64),
     /// To any data group: tell whether a transaction that this other group coordinates runs there, or has a lock there.
     AwaitsCoordinator(GroupId),
-    /// To the group of the successor: take parcels only from this migration, which is of a later term. Since format level 4.
+    /// To the group of the successor: take batches only from this migration, which is of a later term. Since format level 4.
     Adopt(ReshapeName, u64),
     /// To the group of the successor: list the next items that it has. Since format level 4.
     List(ReshapeName, Listing),
@@ -59,14 +59,14 @@ pub struct ReshapeName {
 
 /// A part of a migration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ItemParcel {
-    /// Identifies the migration. A successor accepts parcels from only one migration at a time.
+pub struct ItemBatch {
+    /// Identifies the migration. A successor accepts batches from only one migration at a time.
     pub migration: u64,
-    /// From 1. A parcel that arrives after a later one is dropped: the later one has its keys, or they follow.
+    /// From 1. A batch that arrives after a later one is dropped: the later one has its keys, or they follow.
     pub number: u64,
     /// Keys as the sources have them, with stored items. `None` for a key that was removed.
     pub entries: Vec<(Bytes, Option<Bytes>)>,
-    /// The delivery marks of a partition of a global index, by partition of the table. Only in the last parcel.
+    /// The delivery marks of a partition of a global index, by partition of the table. Only in the last batch.
     pub marks: Vec<(PartitionId, ChangePosition)>,
 }
 

@@ -18,7 +18,7 @@ use stator_catalog::message::transactions::{
     TransactionAnswer, TransactionRequest, Version,
 };
 use stator_catalog::message::{
-    BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, Parcel,
+    BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, IndexBatch,
     SetReadersMessage, StreamAnswer, StreamMessage, SweepMessage, TableSize, ThroughputMessage,
 };
 use stator_catalog::rows::PartitionRow;
@@ -171,7 +171,7 @@ calls! { |call, deadline_millis|
         send: DataRequest::Stream(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Stream(answer) => answer,
     }
-    Parcel -> () {
+    IndexBatch -> () {
         to: call.route.group_id,
         send: DataRequest::Deliver(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Done => (),

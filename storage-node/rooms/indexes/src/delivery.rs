@@ -1,14 +1,14 @@
 //! Writing changes to a global secondary index, as the leader of one of its partitions.
 //!
-//! A parcel holds changes from one partition of the table for one partition of the index, in order. The group of the index
+//! An index batch holds changes from one partition of the table for one partition of the index, in order. The group of the index
 //! partition keeps a mark for each source: the position of the last change that it has taken. It raises the mark in the
-//! command that writes the entries, and skips changes up to the mark. So a parcel may come twice, or late from a leader that
-//! was deposed. A latch lets in one parcel of a source at a time, so marks never run backwards.
+//! command that writes the entries, and skips changes up to the mark. So an index batch may come twice, or late from a leader that
+//! was deposed. A latch lets in one index batch of a source at a time, so marks never run backwards.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use stator_catalog::message::{Parcel, ParcelChange, Refusal};
+use stator_catalog::message::{IndexBatch, IndexBatchChange, Refusal};
 use stator_catalog::rows::PartitionRow;
 use stator_catalog::table::route_to;
 use stator_core::routing::deadline_in;
@@ -24,14 +24,14 @@ use tokio::time::Instant;
 use super::Indexes;
 use super::outbox::EntryChange;
 
-/// An empty parcel from `source` to `partition` of the index.
-pub(super) fn empty_parcel(
+/// An empty index batch from `source` to `partition` of the index.
+pub(super) fn empty_index_batch(
     table: &str,
     index: StorageId,
     partition: &PartitionRow,
     source: PartitionId,
-) -> Parcel {
-    Parcel {
+) -> IndexBatch {
+    IndexBatch {
         table: table.to_owned(),
         route: route_to(index, partition),
         source,
@@ -41,22 +41,22 @@ pub(super) fn empty_parcel(
 }
 
 /// Adds the next change.
-pub(super) fn add_to_parcel(
-    parcel: &mut Parcel,
+pub(super) fn add_to_index_batch(
+    index_batch: &mut IndexBatch,
     position: ChangePosition,
     (remove, put): EntryChange,
 ) {
-    parcel.changes.push(ParcelChange { position, remove, put });
+    index_batch.changes.push(IndexBatchChange { position, remove, put });
 }
 
 /// The changes behind `mark`: the last write of each key, and the position of the last change. `None` if there are none.
 fn remaining_changes(
-    parcel: Parcel,
+    index_batch: IndexBatch,
     mark: Option<ChangePosition>,
 ) -> Option<(Vec<EngineWrite>, ChangePosition)> {
     let mut entries: BTreeMap<Bytes, Option<Bytes>> = BTreeMap::new();
     let mut last = None;
-    for change in parcel.changes {
+    for change in index_batch.changes {
         if mark.is_some_and(|mark| change.position <= mark) {
             continue;
         }
@@ -76,29 +76,29 @@ fn remaining_changes(
 }
 
 impl Indexes {
-    /// Sends a parcel to the leader of its index partition. The partition has the changes when this returns.
-    pub(super) async fn send_parcel(
+    /// Sends an index batch to the leader of its index partition. The partition has the changes when this returns.
+    pub(super) async fn send_index_batch(
         &self,
-        parcel: &Parcel,
+        index_batch: &IndexBatch,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        Ok(self.cluster.route(parcel, deadline).await?)
+        Ok(self.cluster.route(index_batch, deadline).await?)
     }
 
-    /// Writes the changes of a parcel, as the leader of the group that holds the index partition.
+    /// Writes the changes of an index batch, as the leader of the group that holds the index partition.
     #[boxed]
-    pub async fn take_parcel(&self, parcel: Parcel) -> Result<(), Refusal> {
-        let deadline = deadline_in(parcel.deadline_millis);
+    pub async fn take_index_batch(&self, index_batch: IndexBatch) -> Result<(), Refusal> {
+        let deadline = deadline_in(index_batch.deadline_millis);
         let (_, partition) =
-            self.cluster.resolve_route(&parcel.table, parcel.route, deadline).await?;
+            self.cluster.resolve_route(&index_batch.table, index_batch.route, deadline).await?;
         let local = self.cluster.local_group(partition.group_id)?;
-        let mark_key = delivery_mark_key(partition.partition_id, parcel.source);
+        let mark_key = delivery_mark_key(partition.partition_id, index_batch.source);
         let latch = local.latch(&mark_key, deadline).await?;
         let leader = local.lead()?;
         let checked = leader.admit(&partition)?;
         let mark = read_delivery_mark(&*self.cluster.engine, &mark_key)?;
-        let (source, storage_id) = (parcel.source, parcel.route.storage_id);
-        let Some((entries, last)) = remaining_changes(parcel, mark) else {
+        let (source, storage_id) = (index_batch.source, index_batch.route.storage_id);
+        let Some((entries, last)) = remaining_changes(index_batch, mark) else {
             // The applied state says so. That was committed, whoever leads now.
             return Ok(());
         };
@@ -130,21 +130,21 @@ mod tests {
     /// Position, key to remove, entry to put.
     type Given = (u64, Option<&'static str>, Option<(&'static str, &'static str)>);
 
-    fn parcel(changes: &[Given]) -> Parcel {
+    fn index_batch(changes: &[Given]) -> IndexBatch {
         let route = Route {
             storage_id: StorageId(9),
             partition_id: PartitionId(1),
             group_id: GroupId(1),
             epoch: Epoch(1),
         };
-        Parcel {
+        IndexBatch {
             table: "t".to_owned(),
             route,
             source: PartitionId(2),
             deadline_millis: 0,
             changes: changes
                 .iter()
-                .map(|(log_index, remove, put)| ParcelChange {
+                .map(|(log_index, remove, put)| IndexBatchChange {
                     position: at(*log_index),
                     remove: remove.map(Bytes::from),
                     put: put.map(|(key, value)| (key.into(), value.into())),
@@ -155,14 +155,14 @@ mod tests {
 
     #[test]
     fn old_changes_are_skipped_and_the_last_write_of_a_key_wins() {
-        let parcel = parcel(&[
+        let index_batch = index_batch(&[
             (1, None, Some(("a", "1"))),
             (2, Some("a"), Some(("b", "2"))),
             (3, Some("b"), Some(("a", "3"))),
         ]);
         let written = |mark: Option<u64>| {
             let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-            let (writes, last) = remaining_changes(parcel.clone(), mark.map(at))?;
+            let (writes, last) = remaining_changes(index_batch.clone(), mark.map(at))?;
             let writes: Vec<(String, Option<String>)> = writes
                 .iter()
                 .map(|write| (text(&write.key), write.value.as_ref().map(text)))

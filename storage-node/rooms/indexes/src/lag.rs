@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use stator_catalog::Table;
-use stator_catalog::message::Parcel;
+use stator_catalog::message::IndexBatch;
 use stator_catalog::rows::{IndexStatusRow, PartitionRow};
 use stator_group::LocalGroup;
 use stator_kit::task::boxed;
@@ -42,10 +42,11 @@ impl Indexes {
         }
     }
 
-    /// Notes in the metrics how long the entries of a delivered parcel took. Each has the timestamp of its write; a removal has none.
-    pub(super) fn time_delivery(&self, parcel: &Parcel) {
-        let table = self.cluster.catalog.table(&parcel.table).filter(|table| table.is_active());
-        let storage_id = parcel.route.storage_id;
+    /// Notes in the metrics how long the entries of a delivered index batch took. Each has the timestamp of its write; a removal has none.
+    pub(super) fn time_delivery(&self, index_batch: &IndexBatch) {
+        let table =
+            self.cluster.catalog.table(&index_batch.table).filter(|table| table.is_active());
+        let storage_id = index_batch.route.storage_id;
         let index = table.as_ref().and_then(|table| table.global_index_row(storage_id));
         // While an index or a restored table is filled, the entries are as old as their items.
         let serves = |status| matches!(status, IndexStatusRow::Active | IndexStatusRow::Updating);
@@ -61,7 +62,7 @@ impl Indexes {
             return;
         }
         let now = self.cluster.now_millis();
-        let entries = parcel.changes.iter().filter_map(|change| change.put.as_ref());
+        let entries = index_batch.changes.iter().filter_map(|change| change.put.as_ref());
         for entry in entries.filter_map(|(_, stored)| ItemHeader::read(stored).ok()) {
             let took = Duration::from_millis(now.saturating_sub(entry.hlc.millis()));
             self.metrics.delivered_to_index(took);

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use stator_catalog::bounds::holder_of;
-use stator_catalog::message::{Parcel, Refusal};
+use stator_catalog::message::{IndexBatch, Refusal};
 use stator_catalog::rows::{GlobalIndexRow, PartitionRow};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_engine::{Direction, Engine, EngineError, Keyspace};
@@ -33,7 +33,7 @@ use stator_table::keys::{StorageId, after_prefix, position_of_key};
 use tokio::time::{Instant, sleep_until};
 
 use super::Indexes;
-use crate::delivery::{add_to_parcel, empty_parcel};
+use crate::delivery::{add_to_index_batch, empty_index_batch};
 
 /// Records and bytes of one batch: enough to be worth two log entries, and little memory. A record is at most as large as an
 /// item, 400 KB.
@@ -288,45 +288,46 @@ impl Indexes {
             return Ok(());
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let parcels = self.parcels(partition, records, deadline).await?;
-        let sent = parcels.iter().map(|parcel| self.send_parcel(parcel, deadline));
+        let index_batches = self.index_batches(partition, records, deadline).await?;
+        let sent =
+            index_batches.iter().map(|index_batch| self.send_index_batch(index_batch, deadline));
         futures::future::try_join_all(sent).await?;
-        parcels.iter().for_each(|parcel| self.time_delivery(parcel));
+        index_batches.iter().for_each(|index_batch| self.time_delivery(index_batch));
         Ok(())
     }
 
-    /// One parcel for each index partition that the records concern. Records of an index that is gone are left out.
-    async fn parcels(
+    /// One index batch for each index partition that the records concern. Records of an index that is gone are left out.
+    async fn index_batches(
         &self,
         source: PartitionId,
         records: &[(ChangePosition, OutboxRecord)],
         deadline: Instant,
-    ) -> Result<Vec<Parcel>, Refusal> {
+    ) -> Result<Vec<IndexBatch>, Refusal> {
         let mut by_index: BTreeMap<StorageId, Vec<&(ChangePosition, OutboxRecord)>> =
             BTreeMap::new();
         for record in records {
             by_index.entry(StorageId(record.1.index)).or_default().push(record);
         }
-        let mut parcels = Vec::new();
+        let mut index_batches = Vec::new();
         for (index, records) in by_index {
             let Some((table, row)) = self.index_anywhere(index, deadline).await? else {
                 continue;
             };
-            let mut of_index: BTreeMap<PartitionId, Parcel> = BTreeMap::new();
+            let mut of_index: BTreeMap<PartitionId, IndexBatch> = BTreeMap::new();
             for (position, record) in records {
                 for (partition, change) in record_by_partition(&row.partitions, record)? {
-                    add_to_parcel(
+                    add_to_index_batch(
                         of_index
                             .entry(partition.partition_id)
-                            .or_insert_with(|| empty_parcel(&table, index, partition, source)),
+                            .or_insert_with(|| empty_index_batch(&table, index, partition, source)),
                         *position,
                         change,
                     );
                 }
             }
-            parcels.extend(of_index.into_values());
+            index_batches.extend(of_index.into_values());
         }
-        Ok(parcels)
+        Ok(index_batches)
     }
 
     /// An index by its storage id, with its table. `None` if the newest catalog does not have it or is deleting it.

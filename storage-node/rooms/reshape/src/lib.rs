@@ -139,8 +139,8 @@ impl Reshaper {
                 ReshapeAsk::Prepare(name) => self.prepare_sources(&leader, name, deadline).await,
                 ReshapeAsk::HandOver(name) => self.end_sources(&leader, name, deadline).await,
                 ReshapeAsk::Withdraw(name) => self.report_sources(&leader, name, deadline).await,
-                ReshapeAsk::Fill(name, parcel) => {
-                    self.fill_target(&leader, name, parcel, deadline).await
+                ReshapeAsk::Fill(name, batch) => {
+                    self.fill_target(&leader, name, batch, deadline).await
                 }
                 ReshapeAsk::Open(name, ended) => {
                     self.open_target(&leader, name, Hlc(*ended), deadline).await

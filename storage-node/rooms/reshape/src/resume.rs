@@ -7,7 +7,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::{Listing, ReshapeAnswer, ReshapeAsk, ReshapeName};
 use stator_catalog::rows::PartitionRow;
 use stator_group::leader::{Entry, Leader, Unconfirmed};
-use stator_group::migration::{Migration, PARCEL_SIZE_BYTES_MAX, list};
+use stator_group::migration::{BATCH_SIZE_BYTES_MAX, Migration, list};
 use stator_group::stage::{Stage, stage_of};
 use stator_types::Hlc;
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ pub(super) fn resuming(mut migration: Migration) -> Migration {
 }
 
 impl Reshaper {
-    /// Compares the next items with the target, as the leader of the sources. Returns `false` if a parcel has to be sent instead.
+    /// Compares the next items with the target, as the leader of the sources. Returns `false` if a batch has to be sent instead.
     pub(super) async fn compare_items(
         &self,
         reshape: &Reshape,
@@ -34,17 +34,17 @@ impl Reshaper {
         deadline: Instant,
     ) -> Result<bool, Refusal> {
         let Some(range) = migration.unsent.uncompared().cloned() else { return Ok(false) };
-        // The adoption counts as the first parcel.
-        if migration.parcels == 0 {
+        // The adoption counts as the first batch.
+        if migration.batches == 0 {
             self.ask_group(
                 target.group_id,
                 ReshapeAsk::Adopt(reshape.name(), migration.id),
                 deadline,
             )
             .await?;
-            migration.parcels = 1;
+            migration.batches = 1;
         }
-        if migration.unsent.has_full_parcel() {
+        if migration.unsent.has_full_batch() {
             return Ok(false);
         }
         let ask = ReshapeAsk::List(reshape.name(), Listing { migration: migration.id, range });
@@ -56,7 +56,7 @@ impl Reshaper {
         Ok(true)
     }
 
-    /// Logs that the target takes the parcels of `migration` from now on, as the leader of its group.
+    /// Logs that the target takes the batches of `migration` from now on, as the leader of its group.
     ///
     /// # Errors
     /// [`Refusal::StaleRoute`] if the target serves, or belongs to another migration that is not of an earlier term.
@@ -104,13 +104,13 @@ impl Reshaper {
         let target = reshape.row.target().ok_or(Refusal::StaleRoute)?;
         leader.check(target)?;
         let state = self.cluster.engine.snapshot();
-        // A state with the adoption has all parcels of earlier migrations.
+        // A state with the adoption has all batches of earlier migrations.
         let listed = match stage_of(&*state, target.group_id, target.partition_id)? {
             Some(Stage::Filling { migration, .. }) if migration == listing.migration => Some(list(
                 &*state,
                 listing.range.clone(),
                 target.epoch.0,
-                self.cluster.batch_bytes(PARCEL_SIZE_BYTES_MAX),
+                self.cluster.batch_bytes(BATCH_SIZE_BYTES_MAX),
             )?),
             _ => None,
         };

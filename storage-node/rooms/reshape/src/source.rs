@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_catalog::message::Refusal;
-use stator_catalog::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeAsk, ReshapeName};
+use stator_catalog::message::reshape::{ItemBatch, ReshapeAnswer, ReshapeAsk, ReshapeName};
 use stator_catalog::rows::{PartitionRow, StepRow};
 use stator_formats::FormatLevel;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_group::guard::Known;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
-use stator_group::migration::{Migration, PARCEL_SIZE_BYTES_MAX, paced_parcel_size_bytes};
+use stator_group::migration::{BATCH_SIZE_BYTES_MAX, Migration, paced_batch_size_bytes};
 use stator_group::stage::Stage;
 use stator_group::state::{delivery_mark, delivery_marks_of};
 use stator_replication::PartitionId;
@@ -90,7 +90,7 @@ impl Reshaper {
         leader.local.settle_writes(deadline).await?;
         let (reshape, term, id) =
             (reshape.row.id(), leader.term(), self.cluster.random.below(u64::MAX));
-        let migration = Migration { reshape, term, id, parcels: 0, unsent };
+        let migration = Migration { reshape, term, id, batches: 0, unsent };
         Ok(if self.cluster.format_level() >= FormatLevel::PARTITION_ROWS {
             resuming(migration)
         } else {
@@ -140,7 +140,7 @@ impl Reshaper {
         }
     }
 
-    /// Whether `migration` is throttled, with smaller parcels and longer pauses.
+    /// Whether `migration` is throttled, with smaller batches and longer pauses.
     fn is_paced(&self, migration: &Migration) -> bool {
         self.cluster.engine.budget().applies() && migration.unsent.has_time()
     }
@@ -157,15 +157,15 @@ impl Reshaper {
             return Ok(());
         }
         let size_bytes_max = self.cluster.batch_bytes(if self.is_paced(migration) {
-            paced_parcel_size_bytes(self.cluster.slowest_round_trip())
+            paced_batch_size_bytes(self.cluster.slowest_round_trip())
         } else {
-            PARCEL_SIZE_BYTES_MAX
+            BATCH_SIZE_BYTES_MAX
         });
         let entries = migration.unsent.next(&*self.cluster.engine, size_bytes_max)?;
-        migration.parcels += 1;
-        let parcel =
-            ItemParcel { migration: migration.id, number: migration.parcels, entries, marks };
-        self.ask_group(target.group_id, ReshapeAsk::Fill(reshape.name(), parcel), deadline).await?;
+        migration.batches += 1;
+        let batch =
+            ItemBatch { migration: migration.id, number: migration.batches, entries, marks };
+        self.ask_group(target.group_id, ReshapeAsk::Fill(reshape.name(), batch), deadline).await?;
         migration.unsent.arrived();
         Ok(())
     }
@@ -193,7 +193,7 @@ impl Reshaper {
         let until = deadline.min(self.cluster.deadline_after(FENCED_MAX, 4));
         let marks = match self.empty_sources(leader, &reshape, migration, until).await {
             Ok(marks) => marks,
-            // The target belongs to another migration, or is gone. Start anew, so that the first parcel reports the loss.
+            // The target belongs to another migration, or is gone. Start anew, so that the first batch reports the loss.
             Err(Refusal::StaleRoute) if row.target().is_some() => {
                 *turn = None;
                 return Ok(ReshapeAnswer::NotYet);

@@ -1,7 +1,7 @@
-//! What the leader of a migration target does: it takes parcels, and then it serves.
+//! What the leader of a migration target does: it takes batches, and then it serves.
 
 use stator_catalog::message::Refusal;
-use stator_catalog::message::reshape::{ItemParcel, ReshapeAnswer, ReshapeName};
+use stator_catalog::message::reshape::{ItemBatch, ReshapeAnswer, ReshapeName};
 use stator_catalog::rows::PartitionRow;
 use stator_group::latch::Latch;
 use stator_group::leader::{Entry, Leader, Unconfirmed};
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{Reshape, Reshaper};
 
 impl Reshaper {
-    /// Logs a parcel of migrated items, as the leader of the target's group.
+    /// Logs a batch of migrated items, as the leader of the target's group.
     ///
     /// # Errors
     /// [`Refusal::StaleRoute`] if the successor has begun with another migration, or is gone.
@@ -21,7 +21,7 @@ impl Reshaper {
         &self,
         leader: &Leader,
         name: &ReshapeName,
-        parcel: &ItemParcel,
+        batch: &ItemBatch,
         deadline: Instant,
     ) -> Result<ReshapeAnswer, Refusal> {
         let reshape = self.find_reshape(name, deadline).await?;
@@ -29,16 +29,16 @@ impl Reshaper {
         let checked = leader.check(target)?;
         let taken = match stage {
             None => 0,
-            Some(Stage::Filling { migration, number }) if migration == parcel.migration => number,
+            Some(Stage::Filling { migration, number }) if migration == batch.migration => number,
             Some(_) => return Err(Refusal::StaleRoute),
         };
-        if taken >= parcel.number {
+        if taken >= batch.number {
             return Ok(ReshapeAnswer::Done);
         }
-        let mut changes = checked.migrated(&parcel.entries);
-        let stage = Stage::Filling { migration: parcel.migration, number: parcel.number };
+        let mut changes = checked.migrated(&batch.entries);
+        let stage = Stage::Filling { migration: batch.migration, number: batch.number };
         changes.extend(reshape.staged(target, stage, Hlc::ZERO));
-        for (source, position) in &parcel.marks {
+        for (source, position) in &batch.marks {
             changes.add_row(delivery_mark(target.partition_id, *source, *position));
         }
         leader.log(Entry::new(target, changes), Unconfirmed::new(()), latch, deadline).await?;
@@ -59,7 +59,7 @@ impl Reshaper {
         match stage {
             Some(Stage::Filling { .. }) => {}
             Some(Stage::Serving | Stage::Ended { .. }) => return Ok(ReshapeAnswer::Done),
-            // Only a leader that was deposed has not seen the last parcel.
+            // Only a leader that was deposed has not seen the last batch.
             None => return Err(Refusal::NotExecuted),
         }
         // The entry gets a later timestamp, and so do all changes of the items, whoever leads.
