@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 pub(super) use self::candidate::{Attempt, Candidate, Step};
-pub(super) use self::mandate::{Mandate, Probe, Wish};
+pub(super) use self::mandate::{DesiredLease, Mandate, Probe};
 
 /// How long the lease must stay unchanged before a node that is not a voucher may take it.
 pub const DURATION: Duration = Duration::from_secs(15);

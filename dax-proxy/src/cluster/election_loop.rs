@@ -8,8 +8,8 @@ use tracing::{debug, info, warn};
 
 use super::Cluster;
 use super::election::{
-    Attempt, CALL_TIMEOUT, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Step, View,
-    Wish,
+    Attempt, CALL_TIMEOUT, DesiredLease, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND,
+    Step, View,
 };
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
@@ -103,19 +103,19 @@ impl Cluster {
             self.hand_over(store).await;
         }
         let stands = self.is_holder() || !is_retiring;
-        let (mut step, mut wish, mut removals) = self.next_step(stands);
+        let (mut step, mut desired, mut removals) = self.next_step(stands);
         if step == Step::Read && self.read_lease(store).await {
             let needs_vacancy = self.candidate.lock().needs_vacancy();
             if stands && needs_vacancy && self.no_peer_holds().await {
                 self.candidate.lock().found_vacant(Instant::now());
             }
-            (step, wish, removals) = self.next_step(stands);
+            (step, desired, removals) = self.next_step(stands);
         }
         match step {
             Step::Write(attempt) => self.write_lease(store, attempt, removals).await,
             Step::Create => drop(within_timeout(store.write(LeaseRecord::default(), None)).await),
             Step::Keep => {
-                self.sessions.with_mandate(|mandate| mandate.listed(&wish.roster));
+                self.sessions.with_mandate(|mandate| mandate.listed(&desired.roster));
                 self.sessions.listed(removals);
             }
             Step::Read | Step::Rest => {}
@@ -123,12 +123,13 @@ impl Cluster {
     }
 
     /// Returns the candidate's next step, the wanted roster, and how many removals from the in-sync list that roster includes.
-    fn next_step(&self, stands: bool) -> (Step, Wish, u64) {
+    fn next_step(&self, stands: bool) -> (Step, DesiredLease, u64) {
         let (in_sync, removals) = self.sessions.in_sync();
         self.heard_of(&in_sync);
-        let wish = self.sessions.with_mandate(|mandate| mandate.wish(in_sync, Instant::now()));
-        let step = self.candidate.lock().next(&wish, stands, Instant::now());
-        (step, wish, removals)
+        let desired =
+            self.sessions.with_mandate(|mandate| mandate.desired_lease(in_sync, Instant::now()));
+        let step = self.candidate.lock().next(&desired, stands, Instant::now());
+        (step, desired, removals)
     }
 
     /// Returns whether the lease could be read.

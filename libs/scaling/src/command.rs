@@ -16,10 +16,10 @@ use crate::{Account, Capacity, Dimension, Error, ErrorCode, Resource, Target, Ta
 
 /// A change of targets that takes effect as a whole or not at all.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Command(Order);
+pub struct Command(Change);
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Order {
+enum Change {
     /// In order, and all or none.
     Edit(Vec<(Dimension, Edit)>),
     Tag {
@@ -120,7 +120,7 @@ impl Provisioning {
 impl Command {
     /// Adds the targets of a table that is about to be restored. Nothing is added to a table that exists, and no target is replaced.
     pub fn restore(targets: Vec<Target>) -> Self {
-        Self(Order::Restore(targets))
+        Self(Change::Restore(targets))
     }
 
     pub(crate) fn edit(dimension: Dimension, edit: Edit) -> Self {
@@ -128,11 +128,11 @@ impl Command {
     }
 
     pub(crate) fn edits(edits: Vec<(Dimension, Edit)>) -> Self {
-        Self(Order::Edit(edits))
+        Self(Change::Edit(edits))
     }
 
     pub(crate) fn tag(arn: String, added: BTreeMap<String, String>, removed: Vec<String>) -> Self {
-        Self(Order::Tag { arn, added, removed })
+        Self(Change::Tag { arn, added, removed })
     }
 
     /// # Errors
@@ -141,20 +141,20 @@ impl Command {
         let (mut changes, mut response) = (BTreeMap::new(), json!({}));
         let stored = |id: TargetId| context.targets.get(&id).map(|target| Target::clone(target));
         match self.0 {
-            Order::Edit(edits) => {
+            Change::Edit(edits) => {
                 for (dimension, edit) in edits {
                     let id = dimension.id();
                     let target = changes.entry(id).or_insert_with(|| stored(id));
                     response = edit.apply(&dimension, target, context)?;
                 }
             }
-            Order::Tag { arn, added, removed } => {
+            Change::Tag { arn, added, removed } => {
                 let mut target = find_by_arn(context.targets, context.account, &arn)?.clone();
                 target.tags.retain(|key, _| !removed.contains(key));
                 target.add_tags(added)?;
                 changes.insert(target.id(), Some(target));
             }
-            Order::Restore(targets) => {
+            Change::Restore(targets) => {
                 for target in targets {
                     let table = Resource { index: None, ..target.dimension.resource.clone() };
                     if (context.provisioning)(&table) == Provisioning::Missing {

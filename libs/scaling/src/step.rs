@@ -10,7 +10,7 @@ const HIGH_SAMPLES: usize = 2;
 const BAND: f64 = 20.0;
 
 /// A capacity that a target asks for.
-struct Wish {
+struct DesiredCapacity {
     units: u64,
     cause: String,
     is_by_policy: bool,
@@ -48,18 +48,18 @@ fn scale(
     now: u64,
     update: &mut dyn FnMut(Capacity) -> Result<(), String>,
 ) {
-    let (mut wishes, mut wanted) = (Vec::new(), capacity);
+    let (mut changes, mut wanted) = (Vec::new(), capacity);
     for target in targets {
         let (kind, units) = (target.dimension.kind, capacity.of(target.dimension.kind));
         target.progress.has_fitted |= (target.min..=target.max).contains(&units);
-        if let Some(wish) =
+        if let Some(desired) =
             target.fit(units).or_else(|| target.track(units, units_max, meter?, now))
         {
-            wanted = wanted.with(kind, wish.units);
-            wishes.push((target, wish));
+            wanted = wanted.with(kind, desired.units);
+            changes.push((target, desired));
         }
     }
-    if wishes.is_empty() {
+    if changes.is_empty() {
         return;
     }
     let all = update(wanted);
@@ -68,10 +68,10 @@ fn scale(
         Capacity { read: wanted.read.max(capacity.read), write: wanted.write.max(capacity.write) };
     let is_mixed = raised != wanted && raised != capacity;
     let increases = if all.is_err() && is_mixed { update(raised) } else { all.clone() };
-    for (target, wish) in wishes {
-        let is_increase = wish.units > capacity.of(target.dimension.kind);
+    for (target, desired) in changes {
+        let is_increase = desired.units > capacity.of(target.dimension.kind);
         let outcome = if is_increase { &increases } else { &all };
-        target.note(wish, is_increase, outcome.clone(), now);
+        target.note(desired, is_increase, outcome.clone(), now);
     }
 }
 
@@ -116,17 +116,23 @@ impl Target {
     }
 
     /// New bounds apply at once, whatever is suspended.
-    fn fit(&self, units: u64) -> Option<Wish> {
+    fn fit(&self, units: u64) -> Option<DesiredCapacity> {
         let (bound, units) = match units {
             _ if self.progress.has_fitted => return None,
             units if units < self.min => ("minimum", self.min),
             _ => ("maximum", self.max),
         };
         let cause = format!("{bound} capacity was set to {units}");
-        Some(Wish { units, cause, is_by_policy: false })
+        Some(DesiredCapacity { units, cause, is_by_policy: false })
     }
 
-    fn track(&self, units: u64, units_max: u64, meter: &Meter, now: u64) -> Option<Wish> {
+    fn track(
+        &self,
+        units: u64,
+        units_max: u64,
+        meter: &Meter,
+        now: u64,
+    ) -> Option<DesiredCapacity> {
         let policy = self.policy.as_ref()?;
         let (tracking, id) = (policy.tracking, self.id());
         let share = |percent: f64| units as f64 * percent / 100.0;
@@ -134,7 +140,7 @@ impl Target {
             let millis = u64::from(seconds.unwrap_or(0).unsigned_abs()) * 1_000;
             since.is_none_or(|since| now.saturating_sub(since) >= millis)
         };
-        let wish = |rate: f64| Wish {
+        let desired = |rate: f64| DesiredCapacity {
             units: units_for(rate, tracking.target_value).clamp(self.min, self.max).min(units_max),
             cause: format!(
                 "consumption of {rate:.1} units a second triggered policy {}",
@@ -146,7 +152,8 @@ impl Target {
         if recent.iter().all(|sample| sample.rate > share(tracking.target_value)) {
             let may = !self.suspended.scale_out
                 && has_cooled(self.progress.scaled_out_millis, tracking.scale_out_cooldown);
-            return Some(wish(recent.first()?.rate)).filter(|wish| may && wish.units > units);
+            return Some(desired(recent.first()?.rate))
+                .filter(|desired| may && desired.units > units);
         }
         let may = !self.suspended.scale_in
             && tracking.disable_scale_in != Some(true)
@@ -157,17 +164,23 @@ impl Target {
             .all(|sample| sample.is_complete && sample.units == units && sample.rate <= share(low));
         // The busiest sample decides, because decreases are scarce and an increase takes minutes.
         let peak = samples.iter().map(|sample| sample.rate).fold(0.0, f64::max);
-        Some(wish(peak)).filter(|wish| may && is_low && wish.units < units)
+        Some(desired(peak)).filter(|desired| may && is_low && desired.units < units)
     }
 
-    fn note(&mut self, wish: Wish, is_increase: bool, outcome: Result<(), String>, now: u64) {
+    fn note(
+        &mut self,
+        desired: DesiredCapacity,
+        is_increase: bool,
+        outcome: Result<(), String>,
+        now: u64,
+    ) {
         let kind = if self.dimension.kind == Kind::Read { "read" } else { "write" };
-        let what = format!("{kind} capacity units to {}", wish.units);
+        let what = format!("{kind} capacity units to {}", desired.units);
         let progress = &mut self.progress;
         let outcome = match outcome {
             Ok(()) => {
                 (progress.has_fitted, progress.refusal) = (true, None);
-                match (wish.is_by_policy, is_increase) {
+                match (desired.is_by_policy, is_increase) {
                     (true, true) => {
                         (progress.scaled_out_millis, progress.scaled_in_millis) = (Some(now), None);
                     }
@@ -181,7 +194,7 @@ impl Target {
                 Err(format!("Failed to set {what}. Reason: {}", progress.refusal.insert(reason)))
             }
         };
-        self.record(now, format!("Setting {what}."), wish.cause, outcome);
+        self.record(now, format!("Setting {what}."), desired.cause, outcome);
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Checks {
     pub(super) resources: Vec<String>,
     /// A denial, if there was one. BatchExecuteStatement succeeds despite it.
     pub(super) refusal: Option<ApiError>,
-    /// How long the request has waited at the caller's wish. This is not latency.
+    /// How long the request has waited because the caller asked for it. This is not latency.
     pub(super) waited: Duration,
 }
 

@@ -329,13 +329,13 @@ pub enum ControlOperation {
     SetLeaving,
     /// Changes the row of a node. The body is a `NodeOrder` (`storage-node/rooms/membership`).
     UpdateNode,
-    /// Changes global tables or paired Regions. The body is an `Order` (`storage-node/rooms/global`). Since format level 3.
+    /// Changes global tables or paired Regions. The body is a `GlobalCommand` (`storage-node/rooms/global`). Since format level 3.
     Global,
-    /// Changes IAM identities. The body is an `Order` (`storage-node/rooms/identities`). Since format level 3.
+    /// Changes IAM identities. The body is an `IdentitiesCommand` (`storage-node/rooms/identities`). Since format level 3.
     Identities,
     /// Changes scalable targets. The body is a `stator_scaling::Command`. Since format level 3.
     AutoScaling,
-    /// Moves to another master key, or rotates a data key. The body is an `Order` (`storage-node/rooms/encryption`) as JSON.
+    /// Moves to another master key, or rotates a data key. The body is a `KeysCommand` (`storage-node/rooms/encryption`) as JSON.
     Keys,
 }
 

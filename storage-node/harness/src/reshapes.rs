@@ -9,7 +9,7 @@ use stator_database::Database;
 use stator_engine::{Direction, Keyspace};
 use stator_kit::rng::RandomSource as _;
 use stator_replication::{Epoch, GroupId};
-use stator_reshape::plan::{Shape, Wish, may_merge};
+use stator_reshape::plan::{DesiredReshape, Shape, may_merge};
 use stator_table::keys::{StorageId, borrowed, position_of_key};
 use tokio::time::{sleep, timeout};
 
@@ -34,11 +34,15 @@ impl TestNodes {
             1 => Shape::Move(groups[pick(groups.len())]),
             _ => Shape::Merge,
         };
-        let wish =
-            Wish { storage_id: owner, partition_id: row.partition_id, shape, reason: "test" };
+        let desired = DesiredReshape {
+            storage_id: owner,
+            partition_id: row.partition_id,
+            shape,
+            reason: "test",
+        };
         // The node may have been cut off.
         let _begun =
-            timeout(Duration::from_millis(300), meta.reshape.begin_reshape(&table, &wish)).await;
+            timeout(Duration::from_millis(300), meta.reshape.begin_reshape(&table, &desired)).await;
     }
 
     /// Reshapes the partition of the table itself at the place `at`, and waits until all nodes know the successors.
@@ -51,12 +55,12 @@ impl TestNodes {
         let table = self.table(name).await;
         let (storage_id, partition_id) =
             (table.row.storage_id, table.row.partitions[at].partition_id);
-        let wish = Wish { storage_id, partition_id, shape, reason: "test" };
+        let desired = DesiredReshape { storage_id, partition_id, shape, reason: "test" };
         while self.leader_of(GroupId::META).is_none() {
             sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(
-            self.leader_of(GroupId::META).unwrap().reshape.begin_reshape(&table, &wish).await,
+            self.leader_of(GroupId::META).unwrap().reshape.begin_reshape(&table, &desired).await,
             Ok(true)
         );
     }

@@ -16,7 +16,7 @@ use stator_membership::placement::plan::{
     Assignment, COPIES_PER_NODE, Observed, assignments, founders,
 };
 use stator_replication::{GroupId, NodeId};
-use stator_reshape::balance::{Seen, needs_group, wishes};
+use stator_reshape::balance::{Seen, desired_reshapes, needs_group};
 use stator_reshape::plan::Shape;
 
 use self::catalog::ModelCatalog;
@@ -123,25 +123,27 @@ impl Model {
             self.add_group();
             return Some(Vec::new());
         }
-        let (wishes, mut nodes) =
-            (Some(wishes(&state, seen)).filter(|wishes| !wishes.is_empty())?, Vec::new());
+        let (reshapes, mut nodes) = (
+            Some(desired_reshapes(&state, seen)).filter(|reshapes| !reshapes.is_empty())?,
+            Vec::new(),
+        );
         let mut begun = Vec::new();
-        for (table, wish) in &wishes {
-            let Shape::Move(target) = wish.shape else { panic!("{wish:?}") };
+        for (table, desired) in &reshapes {
+            let Shape::Move(target) = desired.shape else { panic!("{desired:?}") };
             let source = table
                 .row
                 .partitions
                 .iter()
-                .find(|row| row.partition_id == wish.partition_id)
+                .find(|row| row.partition_id == desired.partition_id)
                 .unwrap();
             nodes.extend(BTreeSet::from_iter(
                 [source.group_id, target].iter().flat_map(|group| &state.groups[group].voters),
             ));
-            begun.push((&table.row.name, self.catalog.begin(&table.row.name, wish)));
+            begun.push((&table.row.name, self.catalog.begin(&table.row.name, desired)));
         }
         begun.into_iter().for_each(|(table, id)| self.catalog.finish(table, id));
         self.figures.partition_rounds += 1;
-        self.figures.partitions_moved += wishes.len();
+        self.figures.partitions_moved += reshapes.len();
         Some(nodes)
     }
 

@@ -185,7 +185,7 @@ fn a_job_with_a_cache_completes() {
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn a_wish_that_cannot_be_is_refused_and_who_does_not_ask_is_left_alone() {
+fn an_impossible_annotation_is_refused_and_who_does_not_ask_is_left_alone() {
     let _turn = turn();
     registered();
     let mut much = asks();

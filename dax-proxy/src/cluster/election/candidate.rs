@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::promise::Promise;
 use super::{
-    BRIEF_DURATION, DURATION, FORMER_DURATION, LEASES_OVER, LeaseRecord, PROMISE, RENEW_EVERY,
-    ROUND, Roster, TENURE, Term, Wish,
+    BRIEF_DURATION, DURATION, DesiredLease, FORMER_DURATION, LEASES_OVER, LeaseRecord, PROMISE,
+    RENEW_EVERY, ROUND, Roster, TENURE, Term,
 };
 
 /// If the holder requests no promise for this long, a replica reads the lease. A takeover needs the lease's current version.
@@ -104,7 +104,7 @@ impl Candidate {
     /// Returns the next step. If `stands` is false, the node is not standing for election, and only reads.
     ///
     /// The caller reports a successful call by [`Self::read`] or [`Self::written`]. After any other outcome the next step is a read.
-    pub(crate) fn next(&mut self, wish: &Wish, stands: bool, now: Instant) -> Step {
+    pub(crate) fn next(&mut self, desired: &DesiredLease, stands: bool, now: Instant) -> Step {
         let Some((record, version)) = self.known.take() else {
             let creates = std::mem::take(&mut self.is_missing) && stands;
             return if creates { Step::Create } else { Step::Read };
@@ -112,16 +112,16 @@ impl Candidate {
         let decision = self.decide(&record, &version, now);
         let step = match decision {
             Decision::Renew if stands => {
-                let is_recent = self.renewed.is_some_and(|sent| now < sent + wish.renew_every);
-                if !is_recent || record.roster != wish.roster {
-                    return Step::Write(self.attempt(&record, version, wish, decision));
+                let is_recent = self.renewed.is_some_and(|sent| now < sent + desired.renew_every);
+                if !is_recent || record.roster != desired.roster {
+                    return Step::Write(self.attempt(&record, version, desired, decision));
                 }
                 Step::Keep
             }
             _ if stands
                 && (decision == Decision::Take || self.may_take_early(&record, &version, now)) =>
             {
-                return Step::Write(self.attempt(&record, version, wish, Decision::Take));
+                return Step::Write(self.attempt(&record, version, desired, Decision::Take));
             }
             _ if self.is_read_due(now) => return Step::Read,
             _ => Step::Rest,
@@ -262,15 +262,15 @@ impl Candidate {
         &mut self,
         before: &LeaseRecord,
         version: String,
-        wish: &Wish,
+        desired: &DesiredLease,
         decision: Decision,
     ) -> Attempt {
         // If the response to a takeover was lost, this node already holds the lease, but must still start as a new primary.
         let is_renewal = decision == Decision::Renew && self.holds;
         let roster = if is_renewal {
-            wish.roster.clone()
+            desired.roster.clone()
         } else {
-            let doubted = &self.inherited_doubts(before) | &wish.roster.doubted;
+            let doubted = &self.inherited_doubts(before) | &desired.roster.doubted;
             Roster { doubted, ..Roster::default() }
         };
         (self.renewed, self.may_hold) = (None, true);

@@ -20,7 +20,7 @@ const ABSENT_FOR: Duration = Duration::from_secs(60);
 
 /// The roster that the holder wants in the lease, and its renewal interval.
 #[derive(Clone, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct DesiredLease {
     pub(crate) roster: Roster,
     /// How often the holder writes the lease even if the roster is unchanged.
     pub(crate) renew_every: Duration,
@@ -97,7 +97,7 @@ impl Mandate {
     }
 
     /// Returns the roster to write, given the replicas in sync. The promises of its vouchers limit the holder from now on.
-    pub(crate) fn wish(&mut self, in_sync: Vec<String>, now: Instant) -> Wish {
+    pub(crate) fn desired_lease(&mut self, in_sync: Vec<String>, now: Instant) -> DesiredLease {
         let mut vouchers = BTreeSet::new();
         for name in &in_sync {
             let Some(&(token, until)) = self.promises.get(name) else { continue };
@@ -110,7 +110,7 @@ impl Mandate {
             }
         }
         let renew_every = if self.caution.is_some() { CAUTIOUS_RENEW_EVERY } else { RENEW_EVERY };
-        Wish { roster: Roster { in_sync, vouchers, doubted: self.doubted() }, renew_every }
+        DesiredLease { roster: Roster { in_sync, vouchers, doubted: self.doubted() }, renew_every }
     }
 
     /// Records that the lease has this roster, and that no earlier write can still take effect.

@@ -30,7 +30,7 @@ fn b(process: u64) -> Candidate {
 }
 
 fn step(candidate: &mut Candidate, millis: u64) -> Step {
-    candidate.next(&Mandate::default().wish(Vec::new(), at(millis)), true, at(millis))
+    candidate.next(&Mandate::default().desired_lease(Vec::new(), at(millis)), true, at(millis))
 }
 
 /// Has the candidate read an unchanging lease from the time `from` on. Returns the time and the content of its first write.
@@ -157,23 +157,24 @@ fn a_replica_reads_seldom_and_once_more_when_the_holder_falls_silent() {
 #[test]
 fn a_voucher_limits_the_holder_from_before_it_is_listed_until_it_is_surely_not() {
     let mut mandate = Mandate::default();
-    let wish =
-        |mandate: &mut Mandate, millis| mandate.wish(vec!["b".to_owned()], at(millis)).roster;
+    let desired = |mandate: &mut Mandate, millis| {
+        mandate.desired_lease(vec!["b".to_owned()], at(millis)).roster
+    };
     mandate.vouched(voucher(7), at(0));
-    assert!(wish(&mut mandate, 426).vouchers.is_empty(), "a replica's lease may outlast it");
+    assert!(desired(&mut mandate, 426).vouchers.is_empty(), "a replica's lease may outlast it");
     assert_eq!(mandate.limit(), None);
     mandate.vouched(voucher(7), at(500));
-    assert_eq!(wish(&mut mandate, 500).vouchers, [voucher(7)].into());
+    assert_eq!(desired(&mut mandate, 500).vouchers, [voucher(7)].into());
     assert_eq!(mandate.limit(), Some(at(1_925)));
     // Neither a late answer nor the promise of another process counts.
     mandate.vouched(voucher(7), at(250));
     mandate.vouched(voucher(8), at(1_000));
-    let roster = wish(&mut mandate, 1_000);
+    let roster = desired(&mut mandate, 1_000);
     assert_eq!(mandate.limit(), Some(at(1_925)));
     mandate.listed(&roster);
     assert_eq!(mandate.limit(), Some(at(2_425)));
-    assert_eq!(wish(&mut mandate, 1_725).vouchers.len(), 1);
-    assert!(wish(&mut mandate, 1_726).vouchers.is_empty());
+    assert_eq!(desired(&mut mandate, 1_725).vouchers.len(), 1);
+    assert!(desired(&mut mandate, 1_726).vouchers.is_empty());
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn the_holder_is_cautious_until_it_has_written_after_the_last_doubt() {
     mandate.probed("b", Probe::Current, at(3_400), at(3_500));
     mandate.renewed(at(3_450));
     assert_eq!(mandate.limit(), Some(at(5_350)));
-    assert_eq!(mandate.wish(Vec::new(), at(3_600)).renew_every, CAUTIOUS_RENEW_EVERY);
+    assert_eq!(mandate.desired_lease(Vec::new(), at(3_600)).renew_every, CAUTIOUS_RENEW_EVERY);
     mandate.renewed(at(3_600));
     assert_eq!(mandate.limit(), None);
 }

@@ -328,7 +328,7 @@ fn a_backup_that_lacks_an_item_is_not_ready() {
     next(&mut observed, delete, "VerificationFailed");
     observed.scratch = None;
     next(&mut observed, BackupStep::DropFinalizer, "VerificationFailed");
-    // Whoever takes the wish back and asks again gets another check.
+    // Whoever withdraws the request and asks again gets another check.
     observed.backup.spec.stator = None;
     next(&mut observed, BackupStep::DropFinalizer, "Synced");
 }

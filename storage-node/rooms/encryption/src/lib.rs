@@ -1,13 +1,13 @@
 //! Manages the data keys of encryption at rest (ADR 0042).
 //!
 //! [`master`] starts encryption and rotates master keys, [`tables`] gives new tables their keys, [`customer`] follows key
-//! services, [`orders`] carries out the commands of administrators, and [`sweep`] encrypts existing items.
+//! services, [`commands`] carries out the commands of administrators, and [`sweep`] encrypts existing items.
 //! Requests take their keys from the keyring in [`stator_catalog`].
 
+mod commands;
 pub mod customer;
 mod master;
 pub mod metrics;
-mod orders;
 pub mod sweep;
 mod tables;
 

@@ -110,7 +110,7 @@ use tokio::time::Instant;
 use self::apply::Origin;
 use self::leave::Holdup;
 use self::metrics::GlobalMetrics;
-use self::plan::Order;
+use self::plan::GlobalCommand;
 use self::report::LinkHealth;
 use self::scaling::HeldUpdates;
 
@@ -211,7 +211,7 @@ impl GlobalTables {
         table: &str,
         change: ReplicationChange,
     ) -> Result<(), ApiError> {
-        self.order(&Order::Change { table: table.to_owned(), change }).await
+        self.submit(&GlobalCommand::Change { table: table.to_owned(), change }).await
     }
 
     /// Answers another node of this cluster, as the leader of the group that `message` names.
@@ -262,12 +262,12 @@ impl GlobalTables {
         self.cluster.route(&GlobalMessage { group, ask, deadline_millis: 0 }, deadline).await
     }
 
-    /// Has the leader of the meta group plan and commit `order`.
-    async fn order(&self, order: &Order) -> Result<(), ApiError> {
+    /// Has the leader of the meta group plan and commit `command`.
+    async fn submit(&self, command: &GlobalCommand) -> Result<(), ApiError> {
         // The leader of the meta group may run a release that does not know the operation.
         plan::check_level(&self.cluster.catalog.current())?;
         self.cluster
-            .control(ControlOperation::Global, protocol::to_json(order), soon())
+            .control(ControlOperation::Global, protocol::to_json(command), soon())
             .await
             .map(drop)
     }

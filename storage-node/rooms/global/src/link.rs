@@ -24,7 +24,7 @@ use super::adopt::{Verdict, admit, judge, must_rejoin, note_missing, note_state,
 use super::apply::Origin;
 use super::carry::{Carried, Flow};
 use super::line::Line;
-use super::plan::Order;
+use super::plan::GlobalCommand;
 use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request};
 use super::report::LinkHealth;
 use super::{GlobalTables, compare, settings};
@@ -238,7 +238,7 @@ impl Link {
             Verdict::Refused(problem) => return Err(problem),
             Verdict::Outdated => {
                 self.room
-                    .order(&Order::MarkOutdated {
+                    .submit(&GlobalCommand::MarkOutdated {
                         table: table.row.name.clone(),
                         incarnation: global.incarnation(),
                     })

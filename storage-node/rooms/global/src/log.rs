@@ -23,7 +23,7 @@ use stator_table::replicated::{LoggedChange, VersionedItem};
 use stator_table::version::RegionId;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::plan::Order;
+use super::plan::GlobalCommand;
 use super::protocol::{LONG_POLL, Reply};
 use super::{GlobalTables, soon, unexpected};
 
@@ -230,7 +230,8 @@ impl GlobalTables {
     /// this replica does not have.
     async fn note_fork(&self, table: &Table) -> Result<(Reply, Vec<VersionedItem>), ApiError> {
         let incarnation = table.row.global().map_or(0, GlobalRow::incarnation);
-        self.order(&Order::MarkOutdated { table: table.row.name.clone(), incarnation }).await?;
+        self.submit(&GlobalCommand::MarkOutdated { table: table.row.name.clone(), incarnation })
+            .await?;
         Ok((Reply::NotAdmitted, Vec::new()))
     }
 

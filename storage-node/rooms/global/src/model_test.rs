@@ -16,7 +16,7 @@ use stator_catalog::life::Life;
 use stator_catalog::rows::global::Departure;
 use stator_group::faults::{self, Fault};
 
-use self::world_test::{Cut, Day, Order, REGIONS, World};
+use self::world_test::{AdminCommand, Cut, Day, REGIONS, World};
 
 /// What an exploration has seen.
 #[derive(Default)]
@@ -27,18 +27,18 @@ struct Explored {
 }
 
 /// Returns every event that can happen to the Region `at`.
-fn orders(at: usize) -> [Order; 9] {
+fn commands(at: usize) -> [AdminCommand; 9] {
     let next = (at + 1) % REGIONS.len();
     [
-        Order::Restore { at, day: Day::Monday, keeps_items: false },
-        Order::Restore { at, day: Day::Wednesday, keeps_items: false },
-        Order::Restore { at, day: Day::Monday, keeps_items: true },
-        Order::RollBack { at, day: Day::Wednesday },
-        Order::Remove { at: next, other: at },
-        Order::Join { at },
-        Order::Delete { at },
-        Order::Create { at: next, other: at },
-        Order::Disassociate { at },
+        AdminCommand::Restore { at, day: Day::Monday, keeps_items: false },
+        AdminCommand::Restore { at, day: Day::Wednesday, keeps_items: false },
+        AdminCommand::Restore { at, day: Day::Monday, keeps_items: true },
+        AdminCommand::RollBack { at, day: Day::Wednesday },
+        AdminCommand::Remove { at: next, other: at },
+        AdminCommand::Join { at },
+        AdminCommand::Delete { at },
+        AdminCommand::Create { at: next, other: at },
+        AdminCommand::Disassociate { at },
     ]
 }
 
@@ -46,19 +46,19 @@ fn orders(at: usize) -> [Order; 9] {
 fn explore(world: &World, events: usize, explored: &mut Explored) -> Result<(), String> {
     world.clone().repair()?;
     for at in (0..REGIONS.len()).filter(|_| events > 0) {
-        for order in orders(at) {
-            let mut ordered = world.clone();
-            if !ordered.obey(order) {
+        for command in commands(at) {
+            let mut commanded = world.clone();
+            if !commanded.obey(command) {
                 continue;
             }
             for cut in [Cut::None, Cut::Around(at), Cut::Around((at + 2) % REGIONS.len())] {
-                let mut next = ordered.clone();
+                let mut next = commanded.clone();
                 let passed = next.pass_days(cut).and_then(|()| {
                     explored.lives.extend(next.lives());
                     let is_new = explored.states.insert(next.hash());
                     if is_new { explore(&next, events - 1, explored) } else { Ok(()) }
                 });
-                passed.map_err(|problem| format!("{order:?} with {cut:?}; {problem}"))?;
+                passed.map_err(|problem| format!("{command:?} with {cut:?}; {problem}"))?;
             }
         }
     }

@@ -14,12 +14,12 @@ use stator_kit::tls::CertificateFacts;
 use stator_model::error::ApiError;
 
 use super::adopt::MEMBERS_MAX;
-use super::plan::{GlobalPlanner, Order, check_region};
+use super::plan::{GlobalCommand, GlobalPlanner, check_region};
 use super::{GlobalTables, soon};
 
 /// A change of the cluster's pairing, for the leader of the meta group.
 #[derive(Serialize, Deserialize)]
-pub(super) enum PeersOrder {
+pub(super) enum PeersCommand {
     /// Stores the cluster's authority. Has no effect if the cluster has one.
     Initialize {
         certificate: String,
@@ -64,8 +64,12 @@ impl GlobalTables {
                 AuthorityKey::Plain(pem) => (pem, None),
                 AuthorityKey::Sealed(sealed) => (String::new(), Some(sealed)),
             };
-            self.order(&Order::Peers(PeersOrder::Initialize { certificate, key, sealed_key }))
-                .await?;
+            self.submit(&GlobalCommand::Peers(PeersCommand::Initialize {
+                certificate,
+                key,
+                sealed_key,
+            }))
+            .await?;
             self.cluster.barrier(soon()).await?;
         }
         let row = self
@@ -81,7 +85,7 @@ impl GlobalTables {
     #[boxed]
     pub async fn add_peer(&self, peer: Peer) -> Result<(), ApiError> {
         self.identity().await?;
-        self.order(&Order::Peers(PeersOrder::Add(peer))).await
+        self.submit(&GlobalCommand::Peers(PeersCommand::Add(peer))).await
     }
 
     /// Ends the pairing with `region`.
@@ -90,47 +94,47 @@ impl GlobalTables {
     /// The Region is not paired, or the catalog is unavailable.
     #[boxed]
     pub async fn remove_peer(&self, region: String) -> Result<(), ApiError> {
-        self.order(&Order::Peers(PeersOrder::Remove { region })).await
+        self.submit(&GlobalCommand::Peers(PeersCommand::Remove { region })).await
     }
 }
 
-/// Plans the change of the catalog's row of peers that `order` asks for.
-pub(super) fn plan(order: PeersOrder, planner: GlobalPlanner<'_>) -> Result<Change, ApiError> {
+/// Plans the change of the catalog's row of peers that `command` asks for.
+pub(super) fn plan(command: PeersCommand, planner: GlobalPlanner<'_>) -> Result<Change, ApiError> {
     let cluster_id = planner.planner.cluster_id;
     let held = planner.state.peers.as_deref().filter(|row| row.cluster_id == cluster_id);
-    let row = match (order, held.cloned()) {
-        (PeersOrder::Initialize { .. }, Some(row)) => row,
-        (PeersOrder::Initialize { certificate, key, sealed_key }, None) => {
+    let row = match (command, held.cloned()) {
+        (PeersCommand::Initialize { .. }, Some(row)) => row,
+        (PeersCommand::Initialize { certificate, key, sealed_key }, None) => {
             let extras = PeersExtras { sealed_key, rotation: None };
             PeersRow { cluster_id, certificate, key, peers: Default::default(), extras }
         }
-        (PeersOrder::Rotate { certificate, key }, Some(mut row)) => {
+        (PeersCommand::Rotate { certificate, key }, Some(mut row)) => {
             row.extras.rotation.get_or_insert(RotationRow::Announcing { certificate, key });
             row
         }
-        (PeersOrder::Rotate { .. }, None) => {
+        (PeersCommand::Rotate { .. }, None) => {
             return Err(ApiError::validation(
                 "This cluster has no authority, because it was never paired",
             ));
         }
-        (PeersOrder::Retrust { region, held, certificate }, Some(mut row)) => {
+        (PeersCommand::Retrust { region, held, certificate }, Some(mut row)) => {
             if let Some(peer) = row.peers.get_mut(&region).filter(|peer| peer.certificate == held) {
                 peer.certificate = certificate;
             }
             row
         }
-        (PeersOrder::Add(peer), Some(mut row)) => {
+        (PeersCommand::Add(peer), Some(mut row)) => {
             row.peers.insert(peer.region.clone(), validated(peer, &planner.cluster.region)?);
             row
         }
-        (PeersOrder::Remove { region }, Some(mut row)) if row.peers.contains_key(&region) => {
+        (PeersCommand::Remove { region }, Some(mut row)) if row.peers.contains_key(&region) => {
             row.peers.remove(&region);
             row
         }
         (
-            PeersOrder::Remove { region }
-            | PeersOrder::Retrust { region, .. }
-            | PeersOrder::Add(Peer { region, .. }),
+            PeersCommand::Remove { region }
+            | PeersCommand::Retrust { region, .. }
+            | PeersCommand::Add(Peer { region, .. }),
             _,
         ) => {
             return Err(ApiError::validation(format!(

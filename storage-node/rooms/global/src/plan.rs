@@ -17,7 +17,7 @@ use stator_tables::stream_plan::take_stream;
 use stator_volume::identity::names::is_region;
 
 use super::adopt::MEMBERS_MAX;
-use super::peers::PeersOrder;
+use super::peers::PeersCommand;
 use super::protocol::ReplicaState;
 use super::{peers, settings};
 use crate::adopt::remove_member;
@@ -31,7 +31,7 @@ const STREAM: Option<StreamViewType> = Some(StreamViewType::NewAndOldImages);
 
 /// A command for the leader of the meta group: the body of `ControlOperation::Global`, as JSON.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum GlobalCommand {
     /// An administrator's join, rejoin, detach, force or removal of a Region.
     Change { table: String, change: ReplicationChange },
     /// An UpdateTable request with `ReplicaUpdates` or `DisassociationProtectionEnabled`, as JSON.
@@ -43,7 +43,7 @@ pub(super) enum Order {
     /// Stops the replica because it could revive deleted items, unless it has left `incarnation` or is detached.
     MarkOutdated { table: String, incarnation: u64 },
     /// Changes the cluster's pairing.
-    Peers(PeersOrder),
+    Peers(PeersCommand),
 }
 
 /// A [`Planner`] with the cluster that it plans for.
@@ -63,23 +63,23 @@ pub fn plan_global(
     counters: &mut CountersRow,
 ) -> Result<Change, ApiError> {
     check_level(state)?;
-    let order = serde_json::from_slice(body)
-        .map_err(|_| ApiError::internal("unreadable order for a global table"))?;
+    let command = serde_json::from_slice(body)
+        .map_err(|_| ApiError::internal("unreadable command for a global table"))?;
     let global = GlobalPlanner { planner, state, cluster };
-    let mut row = match order {
-        Order::Peers(order) => return peers::plan(order, global),
-        Order::UpdateReplicas { request } => {
+    let mut row = match command {
+        GlobalCommand::Peers(command) => return peers::plan(command, global),
+        GlobalCommand::UpdateReplicas { request } => {
             return global.update_replicas(request.as_bytes(), counters);
         }
-        Order::CreateReplica { state } => global.create_replica(&state, counters)?,
-        Order::Change { table, change } => {
+        GlobalCommand::CreateReplica { state } => global.create_replica(&state, counters)?,
+        GlobalCommand::Change { table, change } => {
             global.change(active(state, &table)?, change, counters)?
         }
-        Order::FollowSettings { table, state: other } => {
+        GlobalCommand::FollowSettings { table, state: other } => {
             let table = active(state, &table)?;
             follow_settings(planner, state, table, &global_of(table)?, &other, counters)?
         }
-        Order::MarkOutdated { table, incarnation } => {
+        GlobalCommand::MarkOutdated { table, incarnation } => {
             let table = active(state, &table)?;
             let mut global = global_of(table)?;
             if global.incarnation() == incarnation {

@@ -376,7 +376,7 @@ impl GlobalTables {
     }
 }
 
-/// Serializes a message or an order as JSON.
+/// Serializes a message or a command as JSON.
 pub fn to_json(value: &impl Serialize) -> Bytes {
     let json = serde_json::to_vec(value);
     assert!(json.is_ok(), "all maps of the protocol have text keys");

@@ -27,7 +27,7 @@ use stator_tables::describe::table_description;
 
 use super::adopt::must_encrypt;
 use super::plan::{
-    GlobalPlanner, Order, active, check_level, check_level_4, check_region, fit_level,
+    GlobalCommand, GlobalPlanner, active, check_level, check_level_4, check_region, fit_level,
 };
 use super::protocol::{Ask, Problem, Reply, Request, to_json};
 use super::scaling::others;
@@ -63,10 +63,10 @@ impl GlobalTables {
             check_level_4(&state, "DisassociationProtectionEnabled")?;
         }
         try_join_all(probes).await?;
-        let order = Order::UpdateReplicas {
+        let command = GlobalCommand::UpdateReplicas {
             request: String::from_utf8_lossy(&request.to_json()).into_owned(),
         };
-        self.cluster.control(ControlOperation::Global, to_json(&order), soon()).await
+        self.cluster.control(ControlOperation::Global, to_json(&command), soon()).await
     }
 
     /// Checks that the table is encrypted in every other Region, before it gets a customer managed key.

@@ -13,7 +13,7 @@ use stator_table::replicated::VersionedItem;
 use stator_table::version::RegionId;
 use tokio::time::Instant;
 
-use super::plan::Order;
+use super::plan::GlobalCommand;
 use super::protocol::{Answer, Ask, ReplicaState, Reply, Request};
 use super::upkeep::millis;
 use super::{GlobalTables, scan, settings, soon};
@@ -57,7 +57,7 @@ impl GlobalTables {
         let arrived = Instant::now();
         if let Ask::Create(state) = request.ask {
             let state = Box::new(ReplicaState { region: caller.to_owned(), ..*state });
-            self.order(&Order::CreateReplica { state }).await?;
+            self.submit(&GlobalCommand::CreateReplica { state }).await?;
             return Ok((Reply::Created, Vec::new()));
         }
         if let Ask::Changes { cursors, waits: true, .. } = &request.ask

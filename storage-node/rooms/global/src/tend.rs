@@ -9,7 +9,7 @@ use stator_catalog::rows::global::{DutyRow, GlobalRow, PhaseRow, ProgressRow};
 
 use super::adopt::{adopt, outgoing_problem, remove_member};
 use super::link::{Interrupt, Link};
-use super::plan::Order;
+use super::plan::GlobalCommand;
 use super::protocol::{Problem, ReplicaState};
 use super::settings;
 use super::upkeep::millis;
@@ -51,11 +51,11 @@ impl Link {
             {
                 break;
             }
-            let order = Order::FollowSettings {
+            let command = GlobalCommand::FollowSettings {
                 table: table.row.name.clone(),
                 state: Box::new(other.clone()),
             };
-            if let Err(error) = self.room.order(&order).await {
+            if let Err(error) = self.room.submit(&command).await {
                 return Ok(Some(format!(
                     "a setting of {} cannot be applied here: {error}",
                     self.region

@@ -18,8 +18,8 @@ use stator_kit::tls::issue::CertificateAuthority;
 use stator_model::error::ApiError;
 use tokio::time::sleep;
 
-use super::peers::PeersOrder;
-use super::plan::{Order, check_level_4};
+use super::peers::PeersCommand;
+use super::plan::{GlobalCommand, check_level_4};
 use super::protocol::{Ask, Problem, Reply, Request};
 use super::{GlobalTables, soon};
 
@@ -87,7 +87,7 @@ impl GlobalTables {
         self.cluster.barrier(soon()).await?;
         check_level_4(&self.cluster.catalog.current(), "a rotation of the authority")?;
         let (certificate, key) = self.new_authority()?;
-        self.order(&Order::Peers(PeersOrder::Rotate { certificate, key })).await?;
+        self.submit(&GlobalCommand::Peers(PeersCommand::Rotate { certificate, key })).await?;
         self.cluster.barrier(soon()).await
     }
 
@@ -221,7 +221,7 @@ impl GlobalTables {
             Ok(reply) => return Ok(Reply::Failed(Problem::of_reply(caller, reply).text)),
             Err(problem) => return Ok(Reply::Failed(problem.text)),
         };
-        self.order(&Order::Peers(PeersOrder::Retrust {
+        self.submit(&GlobalCommand::Peers(PeersCommand::Retrust {
             region: caller.to_owned(),
             held,
             certificate,

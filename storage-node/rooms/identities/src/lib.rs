@@ -19,7 +19,7 @@ use stator_kit::task::boxed;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use self::plan::Order;
+use self::plan::IdentitiesCommand;
 
 /// How often a node confirms its identities. Changes arrive by replication, so this only tells a current node from one that is cut
 /// off.
@@ -198,16 +198,17 @@ impl Identities {
         changes: Vec<Change>,
         deadline: Instant,
     ) -> Result<(), ApiError> {
-        // A leader of an older release could not read the order.
+        // A leader of an older release could not read the command.
         plan::check_level(&self.cluster.catalog.current())?;
-        let mut order = Order { basis: plan::digest(basis), ..Order::default() };
+        let mut command =
+            IdentitiesCommand { basis: plan::digest(basis), ..IdentitiesCommand::default() };
         for Change { key: name, value } in changes.into_iter().chain([marker(IN_USE)]) {
             match value {
-                Some(value) => order.put.push(self.seal(name, value)?),
-                None => order.delete.push(name),
+                Some(value) => command.put.push(self.seal(name, value)?),
+                None => command.delete.push(name),
             }
         }
-        let body = postcard::to_stdvec(&order)
+        let body = postcard::to_stdvec(&command)
             .map_err(|problem| ApiError::internal(problem.to_string()))?;
         self.cluster.control(ControlOperation::Identities, body.into(), deadline).await?;
         // The caller's next request to this node should see the change. It is committed either way.

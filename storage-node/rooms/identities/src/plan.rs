@@ -11,19 +11,19 @@ use stator_formats::{FormatLevel, needs_level};
 use stator_model::error::{ApiError, ErrorCode};
 use xxhash_rust::xxh3::Xxh3;
 
-/// The error for an order that was made from older rows.
+/// The error for a command that was made from older rows.
 pub(super) const CONFLICT: ErrorCode = ErrorCode::TransactionConflictException;
 
 /// The body of `ControlOperation::Identities`, in postcard.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Order {
+pub(super) struct IdentitiesCommand {
     /// The [`digest`] of the rows from which it was made.
     pub(super) basis: u128,
     pub(super) put: Vec<IdentityRow>,
     pub(super) delete: Vec<String>,
 }
 
-/// Hashes all rows of identities, so that an order can name the state from which it was made.
+/// Hashes all rows of identities, so that a command can name the state from which it was made.
 pub(super) fn digest(rows: &IdentityRows) -> u128 {
     let mut hash = Xxh3::new();
     rows.values().for_each(|row| hash.update(&row.encode()));
@@ -42,15 +42,15 @@ pub fn check_level(state: &CatalogState) -> Result<(), ApiError> {
     }
 }
 
-/// Plans the order in `body`. Fails with a conflict if the identities have changed since the order was made.
+/// Plans the command in `body`. Fails with a conflict if the identities have changed since the command was made.
 pub fn plan(body: &[u8], state: &CatalogState) -> Result<Change, ApiError> {
     check_level(state)?;
-    let order: Order = postcard::from_bytes(body)
+    let command: IdentitiesCommand = postcard::from_bytes(body)
         .map_err(|_| ApiError::internal("a change of identities cannot be read"))?;
-    if order.basis != digest(&state.identities) {
+    if command.basis != digest(&state.identities) {
         return Err(ApiError::without_message(CONFLICT));
     }
-    let deleted = order.delete.iter().map(|name| (identity_key(name), None));
-    let put = order.put.iter().map(|row| (identity_key(&row.name), Some(row.encode())));
+    let deleted = command.delete.iter().map(|name| (identity_key(name), None));
+    let put = command.put.iter().map(|row| (identity_key(&row.name), Some(row.encode())));
     Ok(Change::of_rows(deleted.chain(put).collect(), Vec::new()))
 }

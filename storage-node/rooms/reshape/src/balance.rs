@@ -1,6 +1,6 @@
 //! Which partitions should split, move or merge, and when the cluster needs another group. Pure.
 //!
-//! [`wishes`] asks these rules in turn, and returns as many wishes as may run together (`balance/slots.rs`):
+//! [`desired_reshapes`] asks these rules in turn, and returns as many reshapes as may run together (`balance/slots.rs`):
 //!
 //! 1. A partition that is too large or too hot is split in its group, which migrates nothing. So is the widest one of a table that
 //!    has too few for its `WarmThroughput`.
@@ -30,7 +30,7 @@ use stator_tables::plan::PARTITIONS_DEFAULT;
 use stator_throughput::traffic::heat_limit;
 
 use self::slots::Slots;
-use super::plan::{Shape, Wish};
+use super::plan::{DesiredReshape, Shape};
 use crate::plan::may_merge;
 
 /// The most partitions of a table and its global indexes together. One log entry removes all their rows.
@@ -80,7 +80,10 @@ struct Part<'a> {
 }
 
 /// Returns the reshapes to begin now, each with its table.
-pub fn wishes<'a>(state: &'a CatalogState, seen: Seen<'_>) -> Vec<(&'a Arc<Table>, Wish)> {
+pub fn reshapes<'a>(
+    state: &'a CatalogState,
+    seen: Seen<'_>,
+) -> Vec<(&'a Arc<Table>, DesiredReshape)> {
     let free =
         state.tables.values().filter(|table| table.row.is_at_rest() && !state.is_pinned(table));
     let (parts, mut slots) = (Vec::from_iter(free.flat_map(parts)), Slots::of(state));
@@ -101,7 +104,7 @@ pub fn wishes<'a>(state: &'a CatalogState, seen: Seen<'_>) -> Vec<(&'a Arc<Table
     if state.nodes.len() > 1 {
         seen.relieve(&parts, &weights, &mut slots);
     }
-    slots.wishes
+    slots.reshapes
 }
 
 /// Whether every group has its share of work, and there are nodes for more groups.

@@ -13,7 +13,7 @@ use stator_table::keys::{EPOCH_MAX, FIRST_EPOCH, StorageId};
 
 /// What is to become of partitions of the table or global index `storage_id`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct DesiredReshape {
     /// The table or global index that has the partition.
     pub storage_id: StorageId,
     /// The partition to reshape. In a merge, the first of the two.
@@ -42,17 +42,21 @@ pub fn may_merge(row: &TableRow, level: FormatLevel, stream_horizon_millis: u64)
     !has_stream && (row.extras.archive.is_none() || level >= FormatLevel::PARTITION_ROWS)
 }
 
-/// Returns the row with the reshape that `wish` asks for, at the step `Preparing`. The successors get ids from `counters`.
-pub fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<TableRow> {
+/// Returns the row with the reshape that `desired` asks for, at the step `Preparing`. The successors get ids from `counters`.
+pub fn begun(
+    row: &TableRow,
+    desired: &DesiredReshape,
+    counters: &mut CountersRow,
+) -> Option<TableRow> {
     if !row.is_at_rest() {
         return None;
     }
     let mut row = row.clone();
     let new_epoch = Epoch(row.extras.layout.epoch.0.max(FIRST_EPOCH) + 1);
-    let partitions = row.partitions_of_mut(wish.storage_id)?;
-    let at = partitions.iter().position(|held| held.partition_id == wish.partition_id)?;
+    let partitions = row.partitions_of_mut(desired.storage_id)?;
+    let at = partitions.iter().position(|held| held.partition_id == desired.partition_id)?;
     let source = partitions.get(at)?.clone();
-    let (mut successors, next) = match &wish.shape {
+    let (mut successors, next) = match &desired.shape {
         Shape::Split(position) => (source.split_at(position)?.to_vec(), None),
         Shape::Move(group_id) => {
             (vec![PartitionRow { group_id: *group_id, epoch: new_epoch, ..source.clone() }], None)
@@ -72,7 +76,7 @@ pub fn begun(row: &TableRow, wish: &Wish, counters: &mut CountersRow) -> Option<
         counters.next_partition_id.0 += 1;
     }
     let reshape = ReshapeRow {
-        storage_id: wish.storage_id,
+        storage_id: desired.storage_id,
         sources: std::iter::once(source).chain(next).collect(),
         successors,
         step: StepRow::Preparing,
@@ -189,7 +193,11 @@ mod tests {
             next_partition_id: PartitionId(next_partition_id),
             ..CountersRow::default()
         };
-        let row = begun(row, &Wish { storage_id, partition_id, shape, reason: "" }, &mut counters)?;
+        let row = begun(
+            row,
+            &DesiredReshape { storage_id, partition_id, shape, reason: "" },
+            &mut counters,
+        )?;
         Some((row, PartitionId(next_partition_id)))
     }
 

@@ -17,9 +17,9 @@ use stator_throughput::traffic::look_period;
 use tokio::time::{Instant, timeout};
 
 use super::Reshaper;
-use super::balance::{Seen, needs_group, wishes};
+use super::balance::{Seen, desired_reshapes, needs_group};
 use super::drive::End;
-use super::plan::{Shape, Wish, begun};
+use super::plan::{DesiredReshape, Shape, begun};
 
 /// How long a group may take to report.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
@@ -125,7 +125,7 @@ impl Reshaper {
 
     async fn begin_reshapes(&self, memory: &Mutex<Memory>) {
         let state = self.cluster.catalog.current();
-        let wishes = {
+        let reshapes = {
             let memory = memory.lock();
             let is_open = |group: &GroupId| {
                 memory.answering.contains(group)
@@ -146,10 +146,10 @@ impl Reshaper {
             };
             *self.wants_group_beside.lock() =
                 needs_group(&state, seen).then_some(state.groups.len());
-            wishes(&state, seen)
+            desired_reshapes(&state, seen)
         };
-        for (table, wish) in wishes {
-            if let Err(refusal) = self.begin_reshape(table, &wish).await {
+        for (table, desired) in reshapes {
+            if let Err(refusal) = self.begin_reshape(table, &desired).await {
                 tracing::debug!(
                     table = table.row.name,
                     ?refusal,
@@ -159,22 +159,27 @@ impl Reshaper {
         }
     }
 
-    /// Notes the reshape that `wish` asks for in the table's row. Returns whether it has begun.
+    /// Notes the reshape that `desired` asks for in the table's row. Returns whether it has begun.
     #[boxed]
-    pub async fn begin_reshape(&self, table: &Table, wish: &Wish) -> Result<bool, Refusal> {
-        let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match wish.shape {
-            // The group may be forming still, or may have begun to end since the wish.
+    pub async fn begin_reshape(
+        &self,
+        table: &Table,
+        desired: &DesiredReshape,
+    ) -> Result<bool, Refusal> {
+        let plan = |state: &CatalogState, newest: &Table, counters: &mut _| match desired.shape {
+            // The group may be forming still, or may have begun to end since the decision.
             Shape::Move(group) if !state.receiving_groups().any(|id| id == group) => None,
             _ if state.formats.level < FormatLevel::PARTITION_ROWS
                 && !newest.row.extras.layout.reshapes.is_empty() =>
             {
                 None
             }
-            _ => begun(&newest.row, wish, counters),
+            _ => begun(&newest.row, desired, counters),
         };
         let has_begun = self.cluster.change_table(&table.row, plan).await?;
         if has_begun {
-            let (table, partition, reason) = (&table.row.name, wish.partition_id, wish.reason);
+            let (table, partition, reason) =
+                (&table.row.name, desired.partition_id, desired.reason);
             tracing::info!(table, partition = partition.0, reason, "starting a reshape");
         }
         Ok(has_begun)

@@ -18,7 +18,7 @@ use stator_engine::{Direction, Engine, Keyspace, MemoryEngine, WriteBatch};
 use stator_formats::FormatLevel;
 use stator_kit::rng::SeededRandom;
 use stator_replication::GroupId;
-use stator_reshape::plan::{Shape, Wish, begun, finished, handing_over};
+use stator_reshape::plan::{DesiredReshape, Shape, begun, finished, handing_over};
 
 pub(super) struct ModelCatalog {
     engine: Arc<dyn Engine>,
@@ -135,9 +135,9 @@ impl ModelCatalog {
     }
 
     /// Begins a reshape, and returns its id.
-    pub(super) fn begin(&mut self, table: &str, wish: &Wish) -> PartitionId {
+    pub(super) fn begin(&mut self, table: &str, desired: &DesiredReshape) -> PartitionId {
         let id = self.counters.next_partition_id;
-        let row = begun(&self.state().tables[table].row, wish, &mut self.counters).unwrap();
+        let row = begun(&self.state().tables[table].row, desired, &mut self.counters).unwrap();
         self.put(&row);
         id
     }
@@ -159,7 +159,7 @@ impl ModelCatalog {
         let shape = Shape::Split([&partition.middle().unwrap()[..], b"sort"].concat().into());
         self.begin(
             "orders",
-            &Wish {
+            &DesiredReshape {
                 storage_id: row.storage_id,
                 partition_id: partition.partition_id,
                 shape,

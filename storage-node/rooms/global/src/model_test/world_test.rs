@@ -42,7 +42,7 @@ pub(super) enum Day {
 
 /// What an administrator does in the Region `at`.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Order {
+pub(super) enum AdminCommand {
     /// Replaces the table with a backup, and rejoins.
     Restore {
         at: usize,
@@ -103,10 +103,10 @@ impl World {
             next_key: OLDEST,
             released: BTreeSet::new(),
         };
-        world.obey(Order::Join { at: 0 });
+        world.obey(AdminCommand::Join { at: 0 });
         world.write();
         for other in [1, 2] {
-            world.obey(Order::Create { at: 0, other });
+            world.obey(AdminCommand::Create { at: 0, other });
         }
         world.pass_days(Cut::None).unwrap();
         let monday = world.replicas.clone();
@@ -130,12 +130,12 @@ impl World {
         )
     }
 
-    /// Returns false if the order is refused, or changes nothing.
-    pub(super) fn obey(&mut self, order: Order) -> bool {
+    /// Returns false if the command is refused, or changes nothing.
+    pub(super) fn obey(&mut self, command: AdminCommand) -> bool {
         self.now_millis += 1;
         let now = self.now_millis;
-        match order {
-            Order::Restore { at, day, keeps_items } => {
+        match command {
+            AdminCommand::Restore { at, day, keeps_items } => {
                 let mut rows = self.backups[day as usize][at].clone().unwrap().rows;
                 rows.retain(|_, (_, is_item)| *is_item);
                 let members =
@@ -147,10 +147,10 @@ impl World {
                 });
                 self.rejoin(at, keeps_items);
             }
-            Order::RollBack { at, day } => {
+            AdminCommand::RollBack { at, day } => {
                 self.replicas[at] = self.backups[day as usize][at].clone()
             }
-            Order::Remove { at, other } => {
+            AdminCommand::Remove { at, other } => {
                 let Some(global) =
                     self.global(at).filter(|global| global.has_replica(REGIONS[other]))
                 else {
@@ -158,18 +158,18 @@ impl World {
                 };
                 remove_member(global, REGIONS[other], now);
             }
-            Order::Join { at } => return self.join(at),
-            Order::Delete { at } => {
+            AdminCommand::Join { at } => return self.join(at),
+            AdminCommand::Delete { at } => {
                 return self
                     .global(at)
                     .is_some_and(|global| global.advance(Event::Leave(Departure::Deletion)));
             }
-            Order::Disassociate { at } => {
+            AdminCommand::Disassociate { at } => {
                 return self
                     .global(at)
                     .is_some_and(|global| global.advance(Event::Leave(Departure::Disassociation)));
             }
-            Order::Create { at, other } => {
+            AdminCommand::Create { at, other } => {
                 let is_missing = self.replicas[other].is_none();
                 let Some(global) =
                     self.global(at).filter(|global| is_missing && global.life().is_settled())

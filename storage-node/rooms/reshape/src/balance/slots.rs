@@ -13,17 +13,17 @@ use stator_replication::{GroupId, NodeId, PartitionId};
 use stator_table::keys::StorageId;
 
 use super::Part;
-use crate::plan::{Shape, Wish};
+use crate::plan::{DesiredReshape, Shape};
 
 /// The most copies that have a replica of their source or their target on one node.
 const COPIES_PER_NODE: usize = 4;
 /// Below format level 4, the most reshapes of a cluster.
 const SERIAL_RESHAPES_MAX: usize = 8;
 
-/// What the running reshapes and the wishes so far occupy.
+/// What the running reshapes and the desired ones occupy.
 pub(super) struct Slots<'a> {
     state: &'a CatalogState,
-    pub(super) wishes: Vec<(&'a Arc<Table>, Wish)>,
+    pub(super) reshapes: Vec<(&'a Arc<Table>, DesiredReshape)>,
     partitions: BTreeSet<PartitionId>,
     /// The tables that have a reshape, and whether each may get more.
     tables: BTreeMap<StorageId, bool>,
@@ -34,8 +34,8 @@ pub(super) struct Slots<'a> {
 
 impl<'a> Slots<'a> {
     pub(super) fn of(state: &'a CatalogState) -> Self {
-        let (wishes, partitions, tables, splitting, copying, copies) = Default::default();
-        let mut slots = Self { state, wishes, partitions, tables, splitting, copying, copies };
+        let (reshapes, partitions, tables, splitting, copying, copies) = Default::default();
+        let mut slots = Self { state, reshapes, partitions, tables, splitting, copying, copies };
         for (table, row) in state.reshapes() {
             slots.partitions.extend(row.sources.iter().map(|source| source.partition_id));
             slots.occupy(table, row.source_group(), row.target().map(|target| target.group_id));
@@ -63,7 +63,7 @@ impl<'a> Slots<'a> {
         }
     }
 
-    /// Adds a wish if it may run now, and returns whether it may. Either way, no later rule gets the partition.
+    /// Adds a reshape if it may run now, and returns whether it may. Either way, no later rule gets the partition.
     pub(super) fn take(
         &mut self,
         part: Part<'a>,
@@ -88,15 +88,20 @@ impl<'a> Slots<'a> {
         self.partitions.insert(row.partition_id);
         if is_taken {
             self.occupy(part.table, source, target);
-            self.wishes.push((
+            self.reshapes.push((
                 part.table,
-                Wish { storage_id: part.storage_id, partition_id: row.partition_id, shape, reason },
+                DesiredReshape {
+                    storage_id: part.storage_id,
+                    partition_id: row.partition_id,
+                    shape,
+                    reason,
+                },
             ));
         }
         is_taken
     }
 
-    /// Gives the table no further wishes.
+    /// Gives the table no further reshapes.
     pub(super) fn close(&mut self, table: &Table) {
         self.tables.insert(table.storage_id(), false);
     }

@@ -90,18 +90,18 @@ impl World {
                 self.add_group();
                 continue;
             }
-            let Some((table, wish)) = wishes(&self.state, seen).pop() else {
+            let Some((table, desired)) = desired_reshapes(&self.state, seen).pop() else {
                 let count = |group: &GroupId| {
                     self.row().partitions.iter().filter(|row| row.group_id == *group).count()
                 };
                 return self.state.groups.keys().skip(1).map(count).collect();
             };
-            if matches!(wish.shape, Shape::Move(_)) {
-                self.moved += measures[&wish.partition_id].size_bytes.unwrap();
+            if matches!(desired.shape, Shape::Move(_)) {
+                self.moved += measures[&desired.partition_id].size_bytes.unwrap();
             }
             let id = self.counters.next_partition_id;
-            let row =
-                handing_over(&begun(&table.row, &wish, &mut self.counters).unwrap(), id).unwrap();
+            let row = handing_over(&begun(&table.row, &desired, &mut self.counters).unwrap(), id)
+                .unwrap();
             let mut row = finished(&row, id, self.now_millis << 16).unwrap();
             row.extras.layout.former.clear();
             self.set(row);

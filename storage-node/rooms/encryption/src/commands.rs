@@ -31,13 +31,13 @@ const RELOAD_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The body of [`ControlOperation::Keys`].
 #[derive(Serialize, Deserialize)]
-enum Order {
+enum KeysCommand {
     Adopt,
     /// The name of a table, or `None` for the cluster's own key.
     Rotate(Option<String>),
 }
 
-/// The data key that an order is to rotate.
+/// The data key that a command is to rotate.
 struct Rotation<'a> {
     row: &'a DataKeyRow,
     label: &'a str,
@@ -51,7 +51,7 @@ impl Encryption {
     /// The cluster is unencrypted, or the nodes have different first keys.
     #[boxed]
     pub async fn adopt_master_key(&self, deadline: Instant) -> Result<AdoptKeyResponse, ApiError> {
-        let mut adopted: AdoptKeyResponse = self.send(&Order::Adopt, deadline).await?;
+        let mut adopted: AdoptKeyResponse = self.send(&KeysCommand::Adopt, deadline).await?;
         // The leader may have started after a key had left the file.
         adopted.removed_keys.extend(self.removed_keys());
         Ok(adopted)
@@ -71,7 +71,7 @@ impl Encryption {
         if level < needed {
             return Err(needs_level("rotating a data key", needed, level));
         }
-        self.send(&Order::Rotate(table), deadline).await
+        self.send(&KeysCommand::Rotate(table), deadline).await
     }
 
     /// Carries out [`ControlOperation::Keys`], as the leader of the meta group.
@@ -82,8 +82,8 @@ impl Encryption {
         deadline: Instant,
     ) -> Result<Bytes, Refusal> {
         match serde_json::from_slice(&message.body) {
-            Ok(Order::Adopt) => self.adopt(message.request_id, deadline).await,
-            Ok(Order::Rotate(table)) => {
+            Ok(KeysCommand::Adopt) => self.adopt(message.request_id, deadline).await,
+            Ok(KeysCommand::Rotate(table)) => {
                 self.rotate(table.as_deref(), message.request_id, deadline).await
             }
             Err(problem) => Err(Refusal::api(&ApiError::internal(problem.to_string()))),
@@ -92,10 +92,10 @@ impl Encryption {
 
     async fn send<T: DeserializeOwned>(
         &self,
-        order: &Order,
+        command: &KeysCommand,
         deadline: Instant,
     ) -> Result<T, ApiError> {
-        let body = json!(order).to_string().into();
+        let body = json!(command).to_string().into();
         let answer = self.cluster.control(ControlOperation::Keys, body, deadline).await?;
         serde_json::from_slice(&answer).map_err(|problem| ApiError::internal(problem.to_string()))
     }
