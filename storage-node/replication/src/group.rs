@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use self::proposals::Proposals;
 use self::propose::Proposal;
 use self::read_index::ReadIndex;
-use crate::backing::Backing;
+use crate::check_quorum::CheckQuorum;
 use crate::entry::LogPosition;
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId, RequestId};
@@ -90,7 +90,7 @@ struct Inner {
     levels: Arc<Levels>,
     prober: Arc<Prober>,
     lease: Arc<Lease>,
-    backing: Arc<Backing>,
+    check_quorum: Arc<CheckQuorum>,
     links: Arc<Links>,
     gate: Arc<Gate>,
     clock: Arc<dyn WallClock>,
@@ -116,7 +116,7 @@ impl GroupHandle {
         log: GroupLogStorage,
         progress: Arc<Progress>,
         (outbox, meetings): (Arc<Outbox>, Arc<Meetings>),
-        (lease, backing): (Arc<Lease>, Arc<Backing>),
+        (lease, check_quorum): (Arc<Lease>, Arc<CheckQuorum>),
         resources: &Resources,
     ) -> Self {
         let owner = resources.owner.clone();
@@ -137,7 +137,7 @@ impl GroupHandle {
             log,
             outbox,
             lease,
-            backing,
+            check_quorum,
             links: resources.links.clone(),
             gate: resources.gate.clone(),
             clock: resources.clock.clone(),

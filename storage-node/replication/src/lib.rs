@@ -18,8 +18,8 @@
 
 pub mod planted;
 
-mod backing;
 mod blocking;
+mod check_quorum;
 mod command;
 mod entry;
 mod gate;

@@ -3,7 +3,7 @@
 use std::fs;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
-const REPLICATION: &str = "planted ticker levels rpc ids entry command metrics blocking runtime gate backing state snapshot raft log \
+const REPLICATION: &str = "planted ticker levels rpc ids entry command metrics blocking runtime gate check_quorum state snapshot raft log \
     peers::wire peers::prober resources state::shedding state_machine read_lease peers group node";
 
 /// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.

@@ -37,10 +37,10 @@ impl GroupHandle {
         })
     }
 
-    /// Updates [`crate::backing::Backing`]. The heartbeat timer calls this.
-    pub(crate) fn check_backing(&self, timing: &Timing) {
+    /// Updates [`crate::check_quorum::CheckQuorum`]. The heartbeat timer calls this.
+    pub(crate) fn check_quorum(&self, timing: &Timing) {
         // Until a new leader has applied its first entry, it refuses proposals anyway, and must not fall silent.
-        let is_lacking = self.leading_term().is_some_and(|term| {
+        let is_lost = self.leading_term().is_some_and(|term| {
             let has_begun = self.inner.raft.metrics().borrow_watched().last_quorum_acked.is_some();
             let is_new = !has_begun
                 && self.inner.progress.position().is_none_or(|applied| applied.term < term)
@@ -50,7 +50,7 @@ impl GroupHandle {
                 && !self.is_only_voter()
                 && !self.is_followed_within(timing.election_timeout_if_refused)
         });
-        self.inner.backing.note(is_lacking);
+        self.inner.check_quorum.note(is_lost);
     }
 
     /// Whether the group has no voter but this node.

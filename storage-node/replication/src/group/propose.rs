@@ -297,7 +297,7 @@ impl Inner {
             return Attempt::Settled(Err(ProposeError::NotLeader { hint: None }));
         }
         // Refuse early, so the caller knows that the command was not executed. Once it is in the log, its outcome is unknown.
-        if self.backing.is_lacking() {
+        if self.check_quorum.is_lost() {
             return Attempt::Refused;
         }
         let (responder, outcome) = ProgressResponder::complete_only();

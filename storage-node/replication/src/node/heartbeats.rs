@@ -16,7 +16,7 @@ pub(super) async fn run(groups: Groups, prober: Arc<Prober>, timing: Timing) {
         tokio::time::sleep(interval).await;
         let may_skip = is_optional && prober.has_level_3();
         for group in groups.handles() {
-            group.check_backing(&timing);
+            group.check_quorum(&timing);
             beat(&group, interval, may_skip);
         }
     }

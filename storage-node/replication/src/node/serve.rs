@@ -12,7 +12,7 @@ use openraft::{EntryPayload, ServerState};
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
-use crate::backing::Backing;
+use crate::check_quorum::CheckQuorum;
 use crate::command::LogCommand;
 use crate::entry::{LogEntry, LogPosition, Vote};
 use crate::gate::{Gate, LogFinding};
@@ -38,7 +38,7 @@ pub(crate) struct GroupServer {
     pub(crate) inbox: Inbox,
     pub(crate) progress: Arc<Progress>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) backing: Arc<Backing>,
+    pub(crate) check_quorum: Arc<CheckQuorum>,
     pub(crate) log: GroupLogStorage,
 }
 
@@ -187,7 +187,7 @@ impl GroupServer {
         if !is_candidacy(from_vote(&request.vote), self.node()) {
             return Err("no candidate sends such a vote".to_owned());
         }
-        self.backing.speak_up();
+        self.check_quorum.resume_sending();
         let last = request.last_log_id.as_ref().map(from_log_id);
         // In a handover the leader itself has asked for the election, and has given up its lease before.
         let is_free = || is_handover || !self.is_bound(candidate);
@@ -223,7 +223,7 @@ impl GroupServer {
             let metrics = metrics.borrow_watched();
             (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
         };
-        led_term.is_some_and(|term| !self.backing.is_lacking() && !self.lease.is_given_up(term))
+        led_term.is_some_and(|term| !self.check_quorum.is_lost() && !self.lease.is_given_up(term))
             || !promise.allows(candidate, now)
             || promise.keeps_leader(self.progress.leader_heard(), now)
     }

@@ -15,7 +15,7 @@ use super::inbox::Inbox;
 use super::serve::GroupServer;
 use super::upkeep::Upkeep;
 use super::{Replication, StartError, heartbeats, watch};
-use crate::backing::Backing;
+use crate::check_quorum::CheckQuorum;
 use crate::gate::Gate;
 use crate::group::{GroupHandle, learners};
 use crate::ids::GroupId;
@@ -159,7 +159,7 @@ impl Starter {
         let log = self.keeper.group(id);
         let promise = Promise::new(resources.node, log.vote(), started, &resources.timing);
         let lease = Arc::new(Lease::new(&resources.timing, resources.execution, promise));
-        let backing = Arc::new(Backing::new(&resources.timing));
+        let check_quorum = Arc::new(CheckQuorum::new(&resources.timing));
         let raft_metrics = Arc::new(OnceLock::new());
         let network = Network {
             group: id,
@@ -168,7 +168,7 @@ impl Starter {
             prober: resources.prober.clone(),
             transport: resources.transport.clone(),
             links: resources.links.clone(),
-            backing: backing.clone(),
+            check_quorum: check_quorum.clone(),
             heartbeat_interval: resources.timing.heartbeat_interval,
             gate: resources.gate.clone(),
             snapshot_ids: self.snapshot_ids.clone(),
@@ -205,7 +205,7 @@ impl Starter {
             raft: raft.clone(),
             progress: progress.clone(),
             lease: lease.clone(),
-            backing: backing.clone(),
+            check_quorum: check_quorum.clone(),
             log: log.clone(),
         };
         let handle = GroupHandle::new(
@@ -214,7 +214,7 @@ impl Starter {
             log,
             progress,
             (outbox, meetings),
-            (lease, backing),
+            (lease, check_quorum),
             resources,
         );
         handle.watch_for_succession(&resources.timing);

@@ -34,7 +34,7 @@ use super::screen::answered_vote;
 use super::timeouts;
 use super::wire::{self, Answer, Ask, Request, WireEntry, WirePosition, WireVote};
 use crate::Execution;
-use crate::backing::Backing;
+use crate::check_quorum::CheckQuorum;
 use crate::entry::{LogPosition, Vote};
 use crate::gate::Gate;
 use crate::ids::{GroupId, NodeId};
@@ -73,7 +73,7 @@ pub(crate) struct Network {
     pub(crate) prober: Arc<Prober>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) links: Arc<Links>,
-    pub(crate) backing: Arc<Backing>,
+    pub(crate) check_quorum: Arc<CheckQuorum>,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) gate: Arc<Gate>,
     /// Numbers the transfers of snapshots from this process, from a random number on.
@@ -411,7 +411,7 @@ impl Follower for Peer {
         &self,
         request: &AppendEntriesRequest<Types>,
     ) -> Result<Response, RPCError<Types>> {
-        if self.network.backing.is_silent() && !planted::has(Bug::LateAnswersDropped) {
+        if self.network.check_quorum.is_silent() && !planted::has(Bug::LateAnswersDropped) {
             let reason = "the leader has no majority, and lets the others elect";
             return Err(RPCError::Unreachable(Unreachable::from_string(reason)));
         }

@@ -12,57 +12,57 @@ use crate::Timing;
 
 /// Since when the leader of one group has lacked a majority. The group and its network share it.
 #[derive(Debug)]
-pub(crate) struct Backing {
-    lack: Mutex<Option<Lack>>,
+pub(crate) struct CheckQuorum {
+    loss: Mutex<Option<QuorumLoss>>,
     /// How long the leader sends before each silence.
     period: Duration,
 }
 
 /// One period without a majority.
 #[derive(Debug, Clone, Copy)]
-struct Lack {
+struct QuorumLoss {
     /// When the leader began to alternate between sending and silence.
     since: Instant,
-    has_spoken_up: bool,
+    has_resumed: bool,
 }
 
-impl Backing {
+impl CheckQuorum {
     pub(crate) fn new(timing: &Timing) -> Self {
-        Self { lack: Mutex::new(None), period: timing.election_timeout_max }
+        Self { loss: Mutex::new(None), period: timing.election_timeout_max }
     }
 
     /// Whether this node leads without a majority. It then refuses proposals, and may vote for other candidates.
-    pub(crate) fn is_lacking(&self) -> bool {
-        self.lack.lock().is_some()
+    pub(crate) fn is_lost(&self) -> bool {
+        self.loss.lock().is_some()
     }
 
     /// Whether the leader must send nothing now.
     pub(crate) fn is_silent(&self) -> bool {
-        self.lack.lock().is_some_and(|lack| is_silent(lack.since.elapsed(), self.period))
+        self.loss.lock().is_some_and(|loss| is_silent(loss.since.elapsed(), self.period))
     }
 
     /// Ends a silence when a candidate calls. That candidate may be the only other voter, and unable to win.
     ///
     /// It works once for each loss of the majority. Otherwise a leader that receives no responses would disturb every election.
-    pub(crate) fn speak_up(&self) {
-        if let Some(lack) = self.lack.lock().as_mut().filter(|lack| !lack.has_spoken_up) {
-            *lack = Lack { since: Instant::now(), has_spoken_up: true };
+    pub(crate) fn resume_sending(&self) {
+        if let Some(loss) = self.loss.lock().as_mut().filter(|loss| !loss.has_resumed) {
+            *loss = QuorumLoss { since: Instant::now(), has_resumed: true };
         }
     }
 
     /// Records whether this node leads without a majority at this moment.
-    pub(crate) fn note(&self, is_lacking: bool) {
-        let mut lack = self.lack.lock();
-        let begin = || Lack { since: Instant::now(), has_spoken_up: false };
-        *lack = is_lacking.then(|| lack.unwrap_or_else(begin));
+    pub(crate) fn note(&self, is_lost: bool) {
+        let mut loss = self.loss.lock();
+        let begin = || QuorumLoss { since: Instant::now(), has_resumed: false };
+        *loss = is_lost.then(|| loss.unwrap_or_else(begin));
     }
 }
 
-/// Whether a leader is silent after `lacking_for` without a majority. The first silence lasts twice `period`. Later ones last five
+/// Whether a leader is silent after `lost_for` without a majority. The first silence lasts twice `period`. Later ones last five
 /// times `period`, because followers on a slow network wait some extra round trips, which this node cannot measure.
-fn is_silent(lacking_for: Duration, period: Duration) -> bool {
-    let turn = lacking_for.as_millis() / period.as_millis().max(1);
-    turn != 0 && turn % 6 != 3
+fn is_silent(lost_for: Duration, period: Duration) -> bool {
+    let periods = lost_for.as_millis() / period.as_millis().max(1);
+    periods != 0 && periods % 6 != 3
 }
 
 #[cfg(test)]
