@@ -1,15 +1,15 @@
 //! The engine on disk from format level 4 on: four LSM trees with the table files of `lsm-tree`, and no journal (ADR 0062).
 //!
 //! A write changes only the memtable. The Raft log is its journal. A flush writes the rows of all keyspaces to tables, and then
-//! records the new version of every tree in one file, the [`cut`]. A start goes back to that cut.
+//! records the new version of every tree in one file, the [`checkpoint`]. A start goes back to that checkpoint.
 //!
 //! Reads and writes never wait for a sync. They use a [`view::View`], which [`flush`] and
 //! [`compact`] replace when their files are durable.
 
 mod blocks;
+mod checkpoint;
 mod compact;
 mod compactor;
-mod cut;
 mod empty_ranges;
 mod flush;
 mod garbage;
@@ -33,7 +33,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 
-pub(crate) use self::cut::{create, exists};
+pub(crate) use self::checkpoint::{create, exists};
 use self::state::Core;
 pub(crate) use self::trees::empty;
 use self::trees::{Disk, Trees};
@@ -56,10 +56,10 @@ pub(crate) struct LsmEngine {
 }
 
 impl LsmEngine {
-    /// Opens the trees that [`create`] has made in `directory`, as of their cut.
+    /// Opens the trees that [`create`] has made in `directory`, as of their checkpoint.
     ///
     /// # Errors
-    /// [`EngineError::Incomplete`] when a file of the cut is missing, truncated or outdated. The files then stay as they are.
+    /// [`EngineError::Incomplete`] when a file of the checkpoint is missing, truncated or outdated. The files then stay as they are.
     pub(crate) fn open(directory: &Path, options: &EngineOptions) -> Result<Self, EngineError> {
         let core = Arc::new(Core::new(options));
         let trees = Arc::new(Trees::open(directory, options, Disk::of(directory), &core)?);

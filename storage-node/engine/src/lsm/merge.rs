@@ -1,4 +1,4 @@
-//! Carries out a compaction, in steps that each end with a cut (ADR 0063).
+//! Carries out a compaction, in steps that each end with a checkpoint (ADR 0063).
 //!
 //! A step copies a range of the upper tables' rows into the next level, and replaces about one table there. Only the last step
 //! removes the upper tables. Until then they hide their own copies, so a crash or a failure between two steps changes no read.

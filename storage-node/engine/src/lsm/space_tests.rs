@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use self::rig::{FILE_BYTES, Rig, open_with_lsm_tree};
-use super::cut;
+use super::checkpoint;
 use crate::each::Each;
 use crate::fixtures::key;
 use crate::{Engine as _, Keyspace};
@@ -108,7 +108,7 @@ fn a_tree_that_release_0_4_left_with_too_many_runs_opens_and_is_repaired() {
     }
     let mut versions = Each::default();
     *versions.of_mut(Keyspace::Items) = tree.current_version().id();
-    cut::record(&cut::root(rig.path()), &versions).unwrap();
+    checkpoint::record(&checkpoint::root(rig.path()), &versions).unwrap();
     drop(tree);
     rig.run(|node| {
         assert_eq!(node.level_0_runs(), 259);

@@ -62,7 +62,7 @@ struct State {
 enum Phase {
     #[default]
     Running,
-    /// A flush or the record of a cut has failed. Nothing is written any more.
+    /// A flush or the record of a checkpoint has failed. Nothing is written any more.
     Failed,
     Stopping,
 }
@@ -194,7 +194,7 @@ impl Core {
         self.seal(&mut self.state.lock());
     }
 
-    /// Waits until everything that was written before the call is in the cut. The flush does not pause.
+    /// Waits until everything that was written before the call is in the checkpoint. The flush does not pause.
     pub(super) fn flush(&self) -> Result<(), EngineError> {
         let mut state = self.seal_if_written();
         state.hurried = state.sealed;

@@ -68,9 +68,9 @@ fn tables_size_bytes(directory: &Path) -> usize {
 }
 
 #[test]
-fn a_crash_at_any_point_of_a_flush_leads_to_one_cut_of_all_trees() {
+fn a_crash_at_any_point_of_a_flush_leads_to_one_checkpoint_of_all_trees() {
     let directory = tempfile::tempdir().unwrap();
-    let (engine, root) = (by_hand(directory.path()), cut::root(directory.path()));
+    let (engine, root) = (by_hand(directory.path()), checkpoint::root(directory.path()));
     let crash = || round_after_a_crash(directory.path());
     write_round(&engine, 3);
     assert_eq!(crash(), 2, "in the memtable");
@@ -88,19 +88,19 @@ fn a_crash_at_any_point_of_a_flush_leads_to_one_cut_of_all_trees() {
         assert_eq!(round_in(&*engine.flushed().unwrap()), 2);
     }
     fs::write(root.join("cut.new"), r#"{"formatVers"#).unwrap();
-    assert_eq!(crash(), 2, "with half of the new cut");
-    cut::record(&root, &versions).unwrap();
-    assert_eq!(crash(), 3, "with the new cut and the old versions");
+    assert_eq!(crash(), 2, "with half of the new checkpoint");
+    checkpoint::record(&root, &versions).unwrap();
+    assert_eq!(crash(), 3, "with the new checkpoint and the old versions");
     engine.trees.commit(&engine.core, write_tables(), state::Cause::Flush(1)).unwrap();
     assert_eq!(crash(), 3, "at the end");
     assert_eq!((round_in(&engine), round_in(&*engine.flushed().unwrap())), (3, 3));
 }
 
 #[test]
-fn a_compaction_removes_no_file_of_the_cut_before_the_next_cut() {
+fn a_compaction_removes_no_file_of_the_checkpoint_before_the_next_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
     let engine = by_hand(directory.path());
-    let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
+    let files = || all_files(&checkpoint::root(directory.path()).join("items/tables")).len();
     let snapshot = engine.snapshot();
     std::thread::scope(|scope| {
         let _committing = engine.trees.committing.lock();
@@ -117,10 +117,10 @@ fn a_compaction_removes_no_file_of_the_cut_before_the_next_cut() {
 }
 
 #[test]
-fn an_engine_that_ends_between_a_compaction_and_its_cut_keeps_the_input() {
+fn an_engine_that_ends_between_a_compaction_and_its_checkpoint_keeps_the_input() {
     let directory = tempfile::tempdir().unwrap();
     let engine = by_hand(directory.path());
-    let obstacle = cut::root(directory.path()).join("cut.new");
+    let obstacle = checkpoint::root(directory.path()).join("cut.new");
     fs::create_dir(&obstacle).unwrap();
     reclaim(&engine);
     assert!(engine.core.check().is_err());
@@ -130,7 +130,7 @@ fn an_engine_that_ends_between_a_compaction_and_its_cut_keeps_the_input() {
 }
 
 #[test]
-fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() {
+fn a_start_refuses_a_missing_or_truncated_file_of_the_checkpoint_and_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     drop(by_hand(directory.path()));
     let harms: [fn(&Path); 2] = [
@@ -138,7 +138,11 @@ fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() 
         |path| fs::write(path, &fs::read(path).unwrap()[..9]).unwrap(),
     ];
     let files: Vec<PathBuf> = all_files(directory.path()).into_keys().collect();
-    assert_eq!(files.len(), 1 + 4 * 3, "the cut, and for each tree a version and two tables");
+    assert_eq!(
+        files.len(),
+        1 + 4 * 3,
+        "the checkpoint, and for each tree a version and two tables"
+    );
     for (file, harm) in files.iter().flat_map(|file| harms.map(|harm| (file, harm))) {
         let copy = copy_of(directory.path());
         harm(&copy.path().join(file));
@@ -146,8 +150,9 @@ fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() 
         match LsmEngine::open(copy.path(), &EngineOptions::default()) {
             Ok(_) => panic!("{file:?} is not checked"),
             Err(EngineError::Incomplete { path, .. }) => {
-                let is_cut = path.ends_with("cut-*") && file.to_str().unwrap().contains("cut-");
-                assert!(is_cut || path.ends_with(file), "{path:?}, {file:?}");
+                let is_checkpoint =
+                    path.ends_with("cut-*") && file.to_str().unwrap().contains("cut-");
+                assert!(is_checkpoint || path.ends_with(file), "{path:?}, {file:?}");
                 assert!(all_files(copy.path()) == before, "{file:?}");
             }
             Err(other) => panic!("{file:?}: {other}"),
@@ -156,24 +161,26 @@ fn a_start_refuses_a_missing_or_truncated_file_of_the_cut_and_changes_nothing() 
 }
 
 #[test]
-fn an_old_copy_over_the_engine_loses_nothing_and_an_old_cut_alone_is_refused() {
+fn an_old_copy_over_the_engine_loses_nothing_and_an_old_checkpoint_alone_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     drop(by_hand(directory.path()));
     let (old, engine) = (all_files(directory.path()), open(directory.path()));
     write_round(&engine, 3);
     engine.persist().unwrap();
     drop(engine);
-    let is_cut = |path: &&PathBuf| path.to_str().unwrap().contains("cut-");
-    let (new, only_the_cut) = (all_files(directory.path()), copy_of(directory.path()));
+    let is_checkpoint = |path: &&PathBuf| path.to_str().unwrap().contains("cut-");
+    let (new, only_the_checkpoint) = (all_files(directory.path()), copy_of(directory.path()));
     for (path, bytes) in &old {
         fs::write(directory.path().join(path), bytes).unwrap();
     }
     assert_eq!(round_after_a_crash(directory.path()), 3);
 
-    let (old_cut, new_cut) = (old.keys().find(is_cut).unwrap(), new.keys().find(is_cut).unwrap());
-    fs::remove_file(only_the_cut.path().join(new_cut)).unwrap();
-    fs::write(only_the_cut.path().join(old_cut), &old[old_cut]).unwrap();
-    let refused = LsmEngine::open(only_the_cut.path(), &EngineOptions::default()).err().unwrap();
+    let (old_checkpoint, new_checkpoint) =
+        (old.keys().find(is_checkpoint).unwrap(), new.keys().find(is_checkpoint).unwrap());
+    fs::remove_file(only_the_checkpoint.path().join(new_checkpoint)).unwrap();
+    fs::write(only_the_checkpoint.path().join(old_checkpoint), &old[old_checkpoint]).unwrap();
+    let refused =
+        LsmEngine::open(only_the_checkpoint.path(), &EngineOptions::default()).err().unwrap();
     assert!(refused.to_string().ends_with("engine/trees/cut-* is outdated"), "{refused}");
 }
 
@@ -298,10 +305,11 @@ fn memory_is_bounded_while_no_flush_ends() {
 }
 
 #[test]
-fn a_failed_flush_refuses_writes_and_keeps_the_last_cut() {
+fn a_failed_flush_refuses_writes_and_keeps_the_last_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
     drop(by_hand(directory.path()));
-    let (engine, obstacle) = (open(directory.path()), cut::root(directory.path()).join("cut.new"));
+    let (engine, obstacle) =
+        (open(directory.path()), checkpoint::root(directory.path()).join("cut.new"));
     fs::create_dir(&obstacle).unwrap();
     write_round(&engine, 3);
     assert!(engine.persist().is_err());
@@ -332,7 +340,7 @@ fn deleted_rows_give_their_space_back_once_no_reader_holds_them() {
     wait_until("the removal", || {
         compact::free_tables(&engine.core);
         std::thread::sleep(Duration::from_millis(10));
-        fs::read_dir(cut::root(directory.path()).join("items/tables")).unwrap().count() == 1
+        fs::read_dir(checkpoint::root(directory.path()).join("items/tables")).unwrap().count() == 1
     });
     assert_eq!(count(&engine, 1), 10);
 }
@@ -490,7 +498,7 @@ fn a_held_range_keeps_only_the_files_that_overlap_it() {
     }
     let held = engine.hold(Keyspace::Items, Included(b"~b63"), Excluded(b"~d00"));
     reclaim(&engine);
-    let files = || all_files(&cut::root(directory.path()).join("items/tables")).len();
+    let files = || all_files(&checkpoint::root(directory.path()).join("items/tables")).len();
     compact::free_tables(&engine.core);
     assert_eq!(files(), 3, "the compaction's output, and those of b and c");
     assert_eq!(held.map(Result::unwrap).count(), 65);

@@ -11,7 +11,7 @@ use lsm_tree::{Checksum, SequenceNumberCounter, Table};
 use parking_lot::Mutex;
 
 use super::blocks::{Blocks, Caches};
-use super::cut;
+use super::checkpoint;
 use super::levels::Edit;
 use super::state::{Cause, Core};
 use super::tables::Tables;
@@ -58,7 +58,7 @@ impl Disk {
         Self { file_bytes: file_bytes(size_bytes), free_bytes: Arc::new(free_bytes) }
     }
 
-    /// Returns the free space that a compaction may use. The rest is for the next flush and cut, whose failure would stop the node.
+    /// Returns the free space that a compaction may use. The rest is for the next flush and checkpoint, whose failure would stop the node.
     pub(super) fn usable_bytes(&self, core: &Core) -> u64 {
         (self.free_bytes)()
             .saturating_sub(self.file_bytes / 16 + core.view().unflushed_size_bytes())
@@ -86,15 +86,15 @@ pub(crate) fn empty(_: Keyspace, folder: &Path) -> Result<u64, EngineError> {
     Ok(tables.version)
 }
 
-/// Writes the version file of `tables`, durably. It has no effect until a cut names it.
+/// Writes the version file of `tables`, durably. It has no effect until a checkpoint names it.
 pub(super) fn write_version(folder: &Path, tables: &Tables) -> io::Result<()> {
     let mut file = fs::File::create(version_path(folder, tables.version))?;
     file.write_all(&version::encode(&tables.entries())?)?;
     file.sync_all()?;
-    cut::sync(folder)
+    checkpoint::sync(folder)
 }
 
-/// Removes the versions and tables that a crash has left beside those of the cut.
+/// Removes the versions and tables that a crash has left beside those of the checkpoint.
 fn remove_orphans(folder: &Path, tables: &Tables) -> io::Result<()> {
     let kinds = [
         (folder.to_owned(), "v", BTreeSet::from([tables.version])),
@@ -103,7 +103,8 @@ fn remove_orphans(folder: &Path, tables: &Tables) -> io::Result<()> {
     for (folder, prefix, kept) in kinds {
         // Some tools that copy a volume leave out empty folders.
         fs::create_dir_all(&folder)?;
-        for id in cut::numbers(&folder, prefix)?.into_iter().filter(|id| !kept.contains(id)) {
+        for id in checkpoint::numbers(&folder, prefix)?.into_iter().filter(|id| !kept.contains(id))
+        {
             fs::remove_file(folder.join(format!("{prefix}{id}")))?;
         }
     }
@@ -111,15 +112,15 @@ fn remove_orphans(folder: &Path, tables: &Tables) -> io::Result<()> {
 }
 
 impl Trees {
-    /// Opens the trees as of their cut, and publishes their tables.
+    /// Opens the trees as of their checkpoint, and publishes their tables.
     pub(super) fn open(
         directory: &Path,
         options: &EngineOptions,
         disk: Disk,
         core: &Core,
     ) -> Result<Self, EngineError> {
-        let root = cut::root(directory);
-        let versions = cut::restore(&root)?;
+        let root = checkpoint::root(directory);
+        let versions = checkpoint::restore(&root)?;
         let cold_bytes = options.cache_size_bytes / COLD_CACHE_PART;
         let trees = Self {
             root,
@@ -161,7 +162,7 @@ impl Trees {
     }
 
     pub(super) fn folder(&self, keyspace: Keyspace) -> PathBuf {
-        cut::folder(&self.root, keyspace)
+        checkpoint::folder(&self.root, keyspace)
     }
 
     /// A table that `is_pinned` keeps its filter in memory, unless that is partitioned. That is for level 0, which every read searches.
@@ -184,10 +185,10 @@ impl Trees {
         .map_err(error)
     }
 
-    /// Applies at most one edit to each tree, records the result as the cut, and publishes it.
+    /// Applies at most one edit to each tree, records the result as the checkpoint, and publishes it.
     ///
     /// # Errors
-    /// Any error poisons the engine, because a start may then find either cut.
+    /// Any error poisons the engine, because a start may then find either checkpoint.
     pub(super) fn commit(
         &self,
         core: &Core,
@@ -212,7 +213,7 @@ impl Trees {
             write_version(&self.folder(keyspace), &edited)?;
             replaced.push((keyspace, std::mem::replace(tables.of_mut(keyspace), edited)));
         }
-        cut::record(&self.root, &Each::new(|keyspace| tables.of(keyspace).version))?;
+        checkpoint::record(&self.root, &Each::new(|keyspace| tables.of(keyspace).version))?;
         for (keyspace, old) in replaced {
             fs::remove_file(version_path(&self.folder(keyspace), old.version))?;
             let kept: BTreeSet<_> = tables.of(keyspace).iter().map(Table::id).collect();

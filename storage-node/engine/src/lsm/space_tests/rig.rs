@@ -26,7 +26,7 @@ use crate::lsm::levels::{Edit, LAST, Target};
 use crate::lsm::output::Output;
 use crate::lsm::state::{Cause, Core, Work};
 use crate::lsm::trees::{Disk, Trees};
-use crate::lsm::{LsmEngine, compact, create, cut, empty, flush};
+use crate::lsm::{LsmEngine, checkpoint, compact, create, empty, flush};
 use crate::{Direction, Engine as _, EngineOptions, Keyspace, Space, WriteBatch};
 
 pub(super) const FILE_BYTES: u64 = 128 << 10;
@@ -62,15 +62,17 @@ fn used_bytes(directory: &Path) -> u64 {
 }
 
 fn tree_bytes(directory: &Path, keyspace: Keyspace) -> u64 {
-    let files = fs::read_dir(cut::folder(&cut::root(directory), keyspace).join("tables")).unwrap();
+    let files =
+        fs::read_dir(checkpoint::folder(&checkpoint::root(directory), keyspace).join("tables"))
+            .unwrap();
     files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
 }
 
 /// Opens the tree of items as release 0.4 does.
 pub(super) fn open_with_lsm_tree(directory: &Path) -> AnyTree {
-    let root = cut::root(directory);
-    let version = cut::restore(&root).unwrap().of(Keyspace::Items).0;
-    let folder = cut::folder(&root, Keyspace::Items);
+    let root = checkpoint::root(directory);
+    let version = checkpoint::restore(&root).unwrap().of(Keyspace::Items).0;
+    let folder = checkpoint::folder(&root, Keyspace::Items);
     fs::write(folder.join("current"), version.to_le_bytes()).unwrap();
     Config::new(folder, SequenceNumberCounter::new(1 << 62), SequenceNumberCounter::default())
         .open()
@@ -147,7 +149,7 @@ impl Rig {
         assert!(rows.eq(self.expected.of(Keyspace::Items).clone()));
         let mut versions = Each::default();
         *versions.of_mut(Keyspace::Items) = tree.current_version().id();
-        cut::record(&cut::root(self.path()), &versions).unwrap();
+        checkpoint::record(&checkpoint::root(self.path()), &versions).unwrap();
     }
 }
 

@@ -1,10 +1,10 @@
 //! The file `trees/cut-N`: the version of each tree at the last moment at which all four were durable and agreed (ADR 0062).
 //!
 //! A flush writes a version for each tree in turn, so a crash can leave trees at different batches. Only this file counts. The versions
-//! that it names stay on the disk until the next cut has replaced it.
+//! that it names stay on the disk until the next checkpoint has replaced it.
 //!
 //! N is the sum of the versions' ids, and a start takes the greatest. So an old copy that is laid over the folder changes nothing.
-//! Under one name it would replace the cut, and the start would remove all newer tables.
+//! Under one name it would replace the checkpoint, and the start would remove all newer tables.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ const FORMAT_VERSION: u8 = 1;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Cut {
+struct Checkpoint {
     format_version: u8,
     /// By the name of the tree's folder.
     trees: BTreeMap<String, Version>,
@@ -80,17 +80,17 @@ pub(crate) fn create(
     finish().map_err(io_error)
 }
 
-/// Replaces the cut, atomically and durably.
+/// Replaces the checkpoint, atomically and durably.
 pub(super) fn record(root: &Path, versions: &Each<u64>) -> io::Result<()> {
-    let mut cut = Cut { format_version: FORMAT_VERSION, trees: BTreeMap::new() };
+    let mut checkpoint = Checkpoint { format_version: FORMAT_VERSION, trees: BTreeMap::new() };
     for keyspace in Keyspace::ALL {
         let id = *versions.of(keyspace);
         let bytes = fs::read(files::version_path(&folder(root, keyspace), id))?;
         let checksum = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(&bytes));
-        cut.trees.insert(name(keyspace).to_owned(), Version { id, checksum });
+        checkpoint.trees.insert(name(keyspace).to_owned(), Version { id, checksum });
     }
     let mut file = File::create(root.join(FRESH_FILE))?;
-    file.write_all(&serde_json::to_vec(&cut)?)?;
+    file.write_all(&serde_json::to_vec(&checkpoint)?)?;
     file.sync_all()?;
     let number = versions.iter().sum();
     fs::rename(root.join(FRESH_FILE), path(root, number))?;
@@ -114,7 +114,7 @@ pub(super) fn numbers(folder: &Path, prefix: &str) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Returns the id and the levels of each version in the cut, once all its files are known to be there.
+/// Returns the id and the levels of each version in the checkpoint, once all its files are known to be there.
 ///
 /// # Errors
 /// [`EngineError::Incomplete`], and then nothing has changed.
@@ -130,7 +130,7 @@ pub(super) fn restore(root: &Path) -> Result<Each<(u64, Vec<Level>)>, EngineErro
         let levels = files::read_version(&folder, version, if_missing)?;
         files::check_tables(&folder, &levels).map(|_| (version.0, levels))
     })?;
-    // A killed process may have renamed the file without syncing its folder. Opening a tree removes the versions of the cut before.
+    // A killed process may have renamed the file without syncing its folder. Opening a tree removes the versions of the checkpoint before.
     sync(root).map_err(io_error)?;
     Ok(versions)
 }
@@ -138,10 +138,12 @@ pub(super) fn restore(root: &Path) -> Result<Each<(u64, Vec<Level>)>, EngineErro
 fn read(path: &Path) -> Result<Each<(u64, u128)>, EngineError> {
     let bytes = fs::read(path).map_err(unreadable(path))?;
     let damaged = || incomplete(path.to_owned(), OUTDATED);
-    let cut: Cut = serde_json::from_slice(&bytes).map_err(|_| damaged())?;
+    let checkpoint: Checkpoint = serde_json::from_slice(&bytes).map_err(|_| damaged())?;
     Each::try_new(|keyspace| {
-        let version =
-            cut.trees.get(name(keyspace)).filter(|_| cut.format_version == FORMAT_VERSION);
+        let version = checkpoint
+            .trees
+            .get(name(keyspace))
+            .filter(|_| checkpoint.format_version == FORMAT_VERSION);
         let version = version.ok_or_else(damaged)?;
         Ok((version.id, u128::from_str_radix(&version.checksum, 16).map_err(|_| damaged())?))
     })
