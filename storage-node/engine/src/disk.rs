@@ -347,8 +347,8 @@ impl Engine for DiskEngine {
         self.serving().verify(file, pause)
     }
 
-    fn suspicions(&self) -> u64 {
-        self.serving().suspicions()
+    fn read_errors(&self) -> u64 {
+        self.serving().read_errors()
     }
 }
 

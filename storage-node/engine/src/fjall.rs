@@ -473,8 +473,8 @@ impl Engine for FjallEngine {
         verify::verify(table, pause)
     }
 
-    fn suspicions(&self) -> u64 {
-        verify::suspicions()
+    fn read_errors(&self) -> u64 {
+        verify::read_errors()
     }
 }
 

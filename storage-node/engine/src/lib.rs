@@ -410,7 +410,7 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Counts the errors that a damaged file may have caused. [`Engine::verify`] tells whether there is one.
-    fn suspicions(&self) -> u64 {
+    fn read_errors(&self) -> u64 {
         0
     }
 }

@@ -19,7 +19,7 @@ pub struct RecordingEngine {
     written: Written,
     /// Once this is set, no item can be read by its key.
     pub is_damaged: AtomicBool,
-    suspicions: AtomicU64,
+    read_errors: AtomicU64,
 }
 
 impl RecordingEngine {
@@ -35,8 +35,8 @@ impl RecordingEngine {
     }
 
     fn of(inner: MemoryEngine, written: &Written) -> Self {
-        let (is_damaged, suspicions) = Default::default();
-        Self { inner, written: Arc::clone(written), is_damaged, suspicions }
+        let (is_damaged, read_errors) = Default::default();
+        Self { inner, written: Arc::clone(written), is_damaged, read_errors }
     }
 
     /// A copy of what was persisted, which keeps its notes in `written`.
@@ -56,14 +56,14 @@ impl RecordingEngine {
 impl Engine for RecordingEngine {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         if keyspace == Keyspace::Items && self.is_damaged.load(Ordering::Relaxed) {
-            self.suspicions.fetch_add(1, Ordering::Relaxed);
+            self.read_errors.fetch_add(1, Ordering::Relaxed);
             return Err(EngineError::Damaged("a wrong checksum".into()));
         }
         self.inner.get(keyspace, key)
     }
 
-    fn suspicions(&self) -> u64 {
-        self.suspicions.load(Ordering::Relaxed)
+    fn read_errors(&self) -> u64 {
+        self.read_errors.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {

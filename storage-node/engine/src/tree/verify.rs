@@ -16,17 +16,17 @@ use crate::{EngineError, EngineFile, FileState, Keyspace};
 
 const CHUNK_SIZE_BYTES: usize = 1 << 20;
 
-/// See [`crate::Engine::suspicions`]. All engines of the process share it, so that reads carry no state. Another engine's error costs
+/// See [`crate::Engine::read_errors`]. All engines of the process share it, so that reads carry no state. Another engine's error costs
 /// a needless check at the worst.
-static SUSPICIONS: AtomicU64 = AtomicU64::new(0);
+static READ_ERRORS: AtomicU64 = AtomicU64::new(0);
 
-pub(crate) fn suspicions() -> u64 {
-    SUSPICIONS.load(Ordering::Relaxed)
+pub(crate) fn read_errors() -> u64 {
+    READ_ERRORS.load(Ordering::Relaxed)
 }
 
 /// Counts an error that damage may have caused.
 pub(crate) fn suspect() {
-    SUSPICIONS.fetch_add(1, Ordering::Relaxed);
+    READ_ERRORS.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Converts an error of a tree, and counts it if damage may be its cause.
@@ -170,7 +170,7 @@ mod tests {
 
     /// Fjall's iterators go on behind an error, without the rows of the damaged file. They would show versions that these replace.
     #[test]
-    fn a_scan_ends_at_a_damaged_block_and_raises_a_suspicion() {
+    fn a_scan_ends_at_a_damaged_block_and_counts_a_read_error() {
         [Journal::Own, Journal::Log].into_iter().for_each(check_scans);
     }
 
@@ -181,11 +181,11 @@ mod tests {
         batch.put(Keyspace::Items, "later", "value");
         engine.write(batch).unwrap();
         flip(&path, file.size_bytes / 2);
-        let before = engine.suspicions();
+        let before = engine.read_errors();
         let scan = engine.scan(Keyspace::Items, Unbounded, Unbounded, Direction::Forward);
         for rows in [scan, engine.hold(Keyspace::Items, Unbounded, Unbounded)] {
             assert!(matches!(rows.last(), Some(Err(EngineError::Damaged(_)))));
         }
-        assert!(engine.suspicions() > before);
+        assert!(engine.read_errors() > before);
     }
 }

@@ -93,7 +93,7 @@ enum Doing {
 
 impl Backups {
     /// Runs due work whenever this node leads the meta group. Returns when the node stops.
-    pub(crate) async fn tend_backups(self: &Arc<Self>) {
+    pub(crate) async fn maintain_backups(self: &Arc<Self>) {
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.versions();
         let mut driver = Driver::default();
@@ -323,7 +323,7 @@ impl Backups {
             Work::MakeBackup(id) => Box::pin(self.make_backup(id)),
             Work::RemoveBackup(id) => Box::pin(self.remove_backup(id)),
             Work::MirrorBackup(Reverse(id)) => Box::pin(self.mirror_backup(id)),
-            Work::TendSecondStore => Box::pin(self.tend_second_store()),
+            Work::MaintainSecondStore => Box::pin(self.maintain_second_store()),
             Work::RunJob(id) => Box::pin(self.run_job(id)),
             Work::CompareTable(id) => Box::pin(self.compare_restored(id)),
             Work::ForgetJob(id) => Box::pin(self.forget_job(id)),

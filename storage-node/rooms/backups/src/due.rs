@@ -69,7 +69,7 @@ pub(super) enum Work {
     /// Check all files, and expire old ones. It never ends.
     CheckStore,
     /// Remove copies of deleted backups from the second store.
-    TendSecondStore,
+    MaintainSecondStore,
     /// Write the identities into the first store, or into the second one with this mark.
     SaveIdentities(Option<u64>),
 }
@@ -118,7 +118,7 @@ impl Work {
             | Work::KeepHistory
             | Work::CheckStore
             | Work::SaveIdentities(_)
-            | Work::TendSecondStore => planned.version == now.version,
+            | Work::MaintainSecondStore => planned.version == now.version,
         }
     }
 }
@@ -203,7 +203,7 @@ pub(super) fn due(
     if !matches!(state.store_fault(), Some(StoreFaultRow::Missing { .. })) {
         works.insert(Work::CheckStore);
     }
-    works.extend(terms.second_store.map(|_| Work::TendSecondStore));
+    works.extend(terms.second_store.map(|_| Work::MaintainSecondStore));
     let recorded: BTreeSet<TableId> = recorded_for_backups(state).collect();
     for table in state.tables.values() {
         let is_needed = needs_archive_if(state, table, recorded.contains(&table.row.table_id));

@@ -125,7 +125,7 @@ pub struct BackupsOptions {
 
 impl Room for Backups {
     fn start(self: Arc<Self>) {
-        self.cluster.run("tend backups", &self, async |room| room.tend_backups().await);
+        self.cluster.run("maintain backups", &self, async |room| room.maintain_backups().await);
         self.cluster.run("watch backup store", &self, async |room| room.watch_backup_store().await);
         self.cluster.run("watch second store", &self, async |room| room.watch_second_store().await);
         if self.schedule.is_some() {

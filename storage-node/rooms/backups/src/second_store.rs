@@ -258,7 +258,7 @@ impl Backups {
 
     /// Updates the table list in the second store, and removes expired mirrors. Then waits until either is due again.
     #[boxed]
-    pub async fn tend_second_store(&self) -> Result<Done, RetryLater> {
+    pub async fn maintain_second_store(&self) -> Result<Done, RetryLater> {
         if self.cluster.catalog.current().store_fault().is_some() {
             return Ok(Done::for_now(RETRY_AFTER));
         }

@@ -37,8 +37,9 @@ pub struct Formats {
 impl Room for Formats {
     fn start(self: Arc<Self>) {
         self.catalog_changed();
-        self.cluster
-            .run_as_meta_leader("tend formats", &self, async |room| room.tend_formats().await);
+        self.cluster.run_as_meta_leader("maintain formats", &self, async |room| {
+            room.maintain_formats().await
+        });
         self.cluster.run("convert engine", &self, async |room| {
             room.cluster.tasks.token().run_until_cancelled(room.convert_engine()).await;
         });
@@ -107,7 +108,7 @@ impl Formats {
 
     /// Activates the demanded level once all nodes have reported it (step 3). The caller leads the
     /// meta group.
-    pub(crate) async fn tend_formats(&self) {
+    pub(crate) async fn maintain_formats(&self) {
         let FormatsRow { level, demanded } = self.cluster.catalog.current().formats;
         if level == demanded {
             return;

@@ -41,8 +41,8 @@
 //! The leader of the meta group runs one *link* for each table and other Region. In reading order:
 //!
 //! - [`protocol`]: what Regions ask each other. [`source`] answers, with the [`state`] of its replica.
-//! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have, and [`tend`] saves the progress.
-//! - [`carry`]: other nodes fetch and write the pages of a busy link.
+//! - [`link`]: follows another Region's change log. [`compare`] repairs what the log does not have, and [`maintain`] saves the progress.
+//! - [`delegate`]: other nodes fetch and write the pages of a busy link.
 //! - [`log`], [`scan`], [`apply`]: what the leaders of partitions do for them.
 //! - [`incarnation`], [`adopt`], [`proof`], [`settings`], [`upkeep`]: pure decisions on members, deletions, shared settings and tombstones.
 //! - [`plan`], [`replica_updates`], [`scaling`], [`preview`]: the requests of clients and administrators.
@@ -54,13 +54,14 @@
 
 mod adopt;
 mod apply;
-mod carry;
 mod compare;
+mod delegate;
 mod incarnation;
 mod leave;
 mod line;
 mod link;
 mod log;
+mod maintain;
 pub mod metrics;
 #[cfg(test)]
 mod model_test;
@@ -78,7 +79,6 @@ mod settings;
 mod source;
 mod state;
 mod supervise;
-mod tend;
 mod trust;
 mod upkeep;
 
@@ -152,14 +152,14 @@ pub struct GlobalTables {
     rotation_problem: Mutex<Option<String>>,
     /// Wakes the supervisor, which sleeps while no table is global.
     changed: Notify,
-    kept_pages: Mutex<carry::KeptPages>,
+    kept_pages: Mutex<delegate::KeptPages>,
     metrics: GlobalMetrics,
 }
 
 impl Room for GlobalTables {
     fn start(self: Arc<Self>) {
         self.cluster.run("replicate", &self, async |room| {
-            let both = futures::future::join(room.supervise(), room.tend_trust());
+            let both = futures::future::join(room.supervise(), room.maintain_trust());
             room.cluster.tasks.token().run_until_cancelled(both).await;
         });
     }

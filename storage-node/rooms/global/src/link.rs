@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adopt::{Verdict, admit, judge, must_rejoin, note_missing, note_state, still_copying};
 use super::apply::Origin;
-use super::carry::{Carried, Flow};
+use super::delegate::{Carried, Flow};
 use super::line::Line;
 use super::plan::GlobalCommand;
 use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request};
@@ -57,7 +57,7 @@ pub(super) struct Link {
     asked_for_receipt: Mutex<Instant>,
     line: Mutex<Line>,
     flow: Mutex<Flow>,
-    /// Wakes [`Self::tend`] after progress that should be saved at once.
+    /// Wakes [`Self::maintain`] after progress that should be saved at once.
     pub(super) advanced: Notify,
 }
 
@@ -200,7 +200,7 @@ impl Link {
         futures::future::try_join4(
             self.follow(other),
             self.compare(other),
-            self.tend(other),
+            self.maintain(other),
             self.leave_relay(),
         )
         .await
@@ -352,7 +352,7 @@ impl Link {
         .await
     }
 
-    /// As [`Self::receive`], for a page on a carrier. If that fails, the next session fetches the page again.
+    /// As [`Self::receive`], for a page on a delegate. If that fails, the next session fetches the page again.
     async fn receive_carried(&self, page: Carried, other: &ReplicaState) -> Result<(), Interrupt> {
         let applying = async {
             if self.room.apply_on(page, &self.table).await {
@@ -379,11 +379,11 @@ impl Link {
         Ok(self.edit(|global| global.link_mut(&self.region).problem = None).await?)
     }
 
-    /// Sends `request` to the source: from a carrier, from the relay, or from this node.
+    /// Sends `request` to the source: from a delegate, from the relay, or from this node.
     async fn call(&self, request: &Request, within: Duration) -> Result<Answer, Problem> {
         let is_busy = matches!(request.ask, Ask::Changes { .. }) && *self.flow.lock() == Flow::Busy;
-        if let Some(carrier) = is_busy.then(|| self.room.draw_carrier()).flatten() {
-            match self.room.fetch_on(carrier, &self.region, request, within).await {
+        if let Some(delegate) = is_busy.then(|| self.room.draw_delegate()).flatten() {
+            match self.room.fetch_on(delegate, &self.region, request, within).await {
                 Some(answer) => return Ok(answer),
                 None => *self.flow.lock() = Flow::Resting(Instant::now()),
             }

@@ -124,7 +124,7 @@ pub struct Answer {
     pub items: Vec<VersionedItem>,
     /// Set instead of `items` if another node of this cluster has fetched the answer. That node holds the items.
     #[serde(skip)]
-    pub(super) carried: Option<super::carry::Carried>,
+    pub(super) carried: Option<super::delegate::Carried>,
 }
 
 /// The outcome of a [`Request`].

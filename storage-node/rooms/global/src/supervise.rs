@@ -14,7 +14,7 @@ use tokio_util::sync::DropGuard;
 use super::GlobalTables;
 use super::link::Link;
 use super::report::LinkHealth;
-use crate::upkeep::{advance_horizon, tend_links};
+use crate::upkeep::{advance_horizon, maintain_links};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 const COLLECT_CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ impl GlobalTables {
             drop(earlier);
             self.metrics.show(tables.iter().filter_map(|table| self.table_status(table)));
             for table in &tables {
-                self.tend_table(table).await;
+                self.maintain_table(table).await;
             }
             if has_tables {
                 let _due = timeout(CHECK_EVERY, self.changed.notified()).await;
@@ -136,7 +136,7 @@ impl GlobalTables {
     }
 
     /// Handles the table's silent links, and advances its horizon.
-    async fn tend_table(&self, table: &Table) {
+    async fn maintain_table(&self, table: &Table) {
         let links: BTreeMap<_, _> = {
             let health = self.health.lock();
             let own = health
@@ -150,7 +150,7 @@ impl GlobalTables {
         let (now_millis, is_time_sure) =
             (self.cluster.now_millis(), self.cluster.may_delete_by_time());
         let edited = self.edit(table, |global| {
-            tend_links(global, &links, now_millis);
+            maintain_links(global, &links, now_millis);
             if is_time_sure {
                 advance_horizon(global, now_millis, self.timing);
             }

@@ -103,7 +103,7 @@ impl GlobalTables {
 
     /// As the leader of the meta group, erases the key of a clone's original, encrypts a plain key, and advances a rotation. Never
     /// returns.
-    pub(super) async fn tend_trust(&self) {
+    pub(super) async fn maintain_trust(&self) {
         let mut versions = self.cluster.catalog.versions();
         loop {
             versions.mark_unchanged();

@@ -97,7 +97,7 @@ pub(super) fn advance_horizon(global: &mut GlobalRow, now_millis: u64, timing: G
 /// Records the problems of links that fail or are silent.
 ///
 /// A silent or removed Region may have sent changes to this one alone. So the others are asked to compare their items with this one's.
-pub(super) fn tend_links(
+pub(super) fn maintain_links(
     global: &mut GlobalRow,
     links: &BTreeMap<String, Steady>,
     now_millis: u64,

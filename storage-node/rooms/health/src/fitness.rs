@@ -77,7 +77,7 @@ impl Health {
             sync,
             round_trip,
             took: began.elapsed().min(waited.unwrap_or(ROUND)),
-            suspicions: self.cluster.engine.suspicions(),
+            read_errors: self.cluster.engine.read_errors(),
         }
     }
 

@@ -53,7 +53,7 @@ pub struct Indexes {
 
 impl Room for Indexes {
     fn start(self: Arc<Self>) {
-        self.cluster.run("tend indexes", &self, async |room| room.tend_indexes().await);
+        self.cluster.run("maintain indexes", &self, async |room| room.maintain_indexes().await);
     }
 
     fn start_group(self: Arc<Self>, local: &LocalGroup) {

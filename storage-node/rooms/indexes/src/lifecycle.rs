@@ -30,7 +30,7 @@ const SLICE: Duration = Duration::from_secs(2);
 
 impl Indexes {
     /// Works on indexes whenever this node leads the meta group, until it stops.
-    pub(super) async fn tend_indexes(&self) {
+    pub(super) async fn maintain_indexes(&self) {
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.paced_versions();
         loop {
@@ -39,7 +39,7 @@ impl Indexes {
                 tokio::select! {
                     biased;
                     () = token.cancelled() => return,
-                    left = self.tend_indexes_once() => unfinished = left,
+                    left = self.maintain_indexes_once() => unfinished = left,
                 }
             }
             let pause = if unfinished { sleep(PAUSE) } else { self.cluster.tick(LOOK_EVERY) };
@@ -54,7 +54,7 @@ impl Indexes {
 
     /// Works on all unfinished indexes concurrently for one time slice. Returns whether there were
     /// any.
-    async fn tend_indexes_once(&self) -> bool {
+    async fn maintain_indexes_once(&self) -> bool {
         let state = self.cluster.catalog.current();
         let mut work = Vec::new();
         for table in state.tables.values() {

@@ -24,7 +24,7 @@ use super::Membership;
 
 impl Membership {
     /// Starts ending a surplus group, or removes a vacated one. The caller leads the meta group.
-    pub(super) async fn tend_endings(&self) {
+    pub(super) async fn maintain_endings(&self) {
         let state = self.cluster.catalog.current();
         if state.forming.is_some() {
             return;

@@ -36,20 +36,26 @@ pub struct Membership {
 
 impl Room for Membership {
     fn start(self: Arc<Self>) {
-        self.cluster.run_as_meta_leader("tend replacement", &self, async |room| {
-            room.tend_replacement().await
+        self.cluster.run_as_meta_leader("maintain replacement", &self, async |room| {
+            room.maintain_replacement().await
         });
-        self.cluster
-            .run_as_meta_leader("tend placement", &self, async |room| room.tend_placement().await);
-        self.cluster
-            .run_as_meta_leader("tend endings", &self, async |room| room.tend_endings().await);
+        self.cluster.run_as_meta_leader("maintain placement", &self, async |room| {
+            room.maintain_placement().await
+        });
+        self.cluster.run_as_meta_leader("maintain endings", &self, async |room| {
+            room.maintain_endings().await
+        });
         self.cluster.run("host groups", &self, async |room| room.host_groups().await);
         self.cluster.run("begin new groups", &self, async |room| room.begin_new_groups().await);
     }
 
     fn start_group(self: Arc<Self>, local: &LocalGroup) {
         let (group, tasks) = (local.replica.id(), self.cluster.tasks.clone());
-        local.tasks.spawn(&tasks, "tend members", async move { self.tend_members(group).await });
+        local.tasks.spawn(
+            &tasks,
+            "maintain members",
+            async move { self.maintain_members(group).await },
+        );
     }
 }
 

@@ -21,7 +21,7 @@ const STEP_EVERY: Duration = Duration::from_millis(300);
 
 impl Membership {
     /// Changes the members of `group` whenever this node leads it and the catalog wants others, until the node stops.
-    pub(super) async fn tend_members(&self, group: GroupId) {
+    pub(super) async fn maintain_members(&self, group: GroupId) {
         let Some(local) = self.cluster.groups.get(group) else { return };
         let token = self.cluster.tasks.token();
         let mut versions = self.cluster.catalog.versions();

@@ -26,7 +26,7 @@ use super::leave_plan::gone;
 impl Membership {
     /// Reassigns the voters of groups or completes a node's removal, if either is due. The caller
     /// leads the meta group.
-    pub(super) async fn tend_placement(&self) {
+    pub(super) async fn maintain_placement(&self) {
         let state = self.cluster.catalog.current();
         if state.formats.level < FormatLevel::MEMBERS {
             return;

@@ -116,7 +116,7 @@ impl Membership {
 
     /// Marks a replacement finished once the new node votes in all groups of its predecessor. The
     /// caller leads the meta group.
-    pub(super) async fn tend_replacement(&self) {
+    pub(super) async fn maintain_replacement(&self) {
         let state = self.cluster.catalog.current();
         let Some((node_id, name)) = unfinished(&state) else { return };
         let nodes = self.cluster.nodes();

@@ -10,13 +10,13 @@ use tokio::time::Instant;
 use super::Reshaper;
 
 impl Reshaper {
-    pub(super) async fn tend_former_partitions(&self) {
+    pub(super) async fn maintain_former_partitions(&self) {
         let state = self.cluster.catalog.current();
         for table in state.tables.values().filter(|table| table.is_active()) {
             let mut failed = Vec::new();
             for former in &table.row.extras.layout.former {
                 if !failed.contains(&former.partition.group_id)
-                    && let Err(refusal) = self.tend_former(table, former).await
+                    && let Err(refusal) = self.maintain_former(table, former).await
                 {
                     let (table, partition) = (&table.row.name, former.partition.partition_id);
                     tracing::debug!(
@@ -32,7 +32,7 @@ impl Reshaper {
         }
     }
 
-    async fn tend_former(&self, table: &Table, former: &FormerRow) -> Result<(), Refusal> {
+    async fn maintain_former(&self, table: &Table, former: &FormerRow) -> Result<(), Refusal> {
         let horizon = self.streams.removal_horizon_millis();
         let is_read = |stream: &_| former.had_stream(stream) && stream.is_readable(horizon);
         let keep_streams =

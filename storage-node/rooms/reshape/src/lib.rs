@@ -94,10 +94,11 @@ pub struct Reshaper {
 
 impl Room for Reshaper {
     fn start(self: Arc<Self>) {
-        self.cluster.run_as_meta_leader("tend former", &self, async |room| {
-            room.tend_former_partitions().await
+        self.cluster.run_as_meta_leader("maintain former", &self, async |room| {
+            room.maintain_former_partitions().await
         });
-        self.cluster.run("tend partitions", &self, async |room| room.tend_partitions().await);
+        self.cluster
+            .run("maintain partitions", &self, async |room| room.maintain_partitions().await);
         self.cluster.run("watch partitions", &self, async |room| room.watch_partitions().await);
     }
 }

@@ -42,7 +42,7 @@ struct Memory {
 
 impl Reshaper {
     /// Splits, moves and merges partitions whenever this node leads the meta group, until it stops.
-    pub(crate) async fn tend_partitions(&self) {
+    pub(crate) async fn maintain_partitions(&self) {
         let (memory, ended) = (Mutex::default(), tokio::sync::Notify::new());
         let deciding = async {
             let every = look_period(&self.limits);

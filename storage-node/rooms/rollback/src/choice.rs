@@ -18,7 +18,7 @@ use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
 use stator_volume::identity::bootstrap::{
-    DetailsAnswer, LineageAnswer, Reseating, Seat, details_of, reseat, standing_of,
+    DetailsAnswer, LineageAnswer, Reassignment, Seat, details_of, reassign_id, standing_of,
 };
 use tokio::time::Instant;
 
@@ -60,8 +60,8 @@ impl Rollbacks {
             ))
         })?;
         tracing::warn!(?response.kept, ?response.discarded, "continuing from a chosen state");
-        let reseated = vacancies.iter().map(|vacancy| self.reseat(vacancy, &choice));
-        join_all(Vec::from_iter(reseated)).await.into_iter().collect::<Result<(), _>>()?;
+        let reassigned = vacancies.iter().map(|vacancy| self.reassign_id(vacancy, &choice));
+        join_all(Vec::from_iter(reassigned)).await.into_iter().collect::<Result<(), _>>()?;
         let announcement = Question::Exchange(Knowledge { choice, ..Knowledge::default() });
         let tell = |node| self.ask_about_volumes(node, announcement.clone(), ROUND_WITHIN);
         // This node comes last, because it restarts.
@@ -95,18 +95,18 @@ impl Rollbacks {
         join_all(Vec::from_iter(others.map(find))).await.into_iter().flatten().collect()
     }
 
-    async fn reseat(&self, vacancy: &Vacancy, choice: &Choice) -> Result<(), ApiError> {
+    async fn reassign_id(&self, vacancy: &Vacancy, choice: &Choice) -> Result<(), ApiError> {
         let Vacancy { node: NodeRow { node_id, incarnation, name, .. }, at, token } = vacancy;
         let mut record = Record::new(*node_id);
         record.knowledge.choice = choice.clone();
-        let order = Reseating {
+        let order = Reassignment {
             seat: Seat { node_id: *node_id, incarnation: *incarnation, token: Some(*token) },
             level: self.cluster.volume_level(),
             founding: self.cluster.identity.founding.clone(),
             lineage: first_contents(record),
         };
         let deadline = Instant::now() + ROUND_WITHIN;
-        reseat(&*self.cluster.transport, *at, order, deadline).await.map_err(|reason| {
+        reassign_id(&*self.cluster.transport, *at, order, deadline).await.map_err(|reason| {
             ApiError::validation(format!(
                 "{name} has not taken the chosen state: {reason}. The nodes stay paused until this command succeeds"
             ))

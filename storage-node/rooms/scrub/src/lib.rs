@@ -140,13 +140,13 @@ impl Scrubber {
 
     async fn run_passes(&self, scrub: &Arc<Scrub>) {
         let (mut comparer, mut saved_at) = (Comparer::default(), Instant::now());
-        let mut suspicions = 0;
+        let mut read_errors = 0;
         loop {
-            let (now, suspected) = (self.cluster.now_millis(), self.cluster.engine.suspicions());
+            let (now, suspected) = (self.cluster.now_millis(), self.cluster.engine.read_errors());
             let due = scrub.change(|record| {
-                if suspected != suspicions && record.damage.is_none() && record.is_rested(now) {
+                if suspected != read_errors && record.damage.is_none() && record.is_rested(now) {
                     tracing::warn!("the engine suspects damage; checking all data");
-                    suspicions = suspected;
+                    read_errors = suspected;
                     record.hurry(now, &self.cluster.engine.files());
                 }
                 record.due(now, scrub.options.period, || self.cluster.engine.files())

@@ -80,7 +80,7 @@ impl Repair {
     /// stops the node after every start, before a pass can find it. Blocks until it finds one or
     /// has read all files.
     pub fn examine(&self, engine: &dyn Engine) {
-        if engine.suspicions() == 0 || self.scrub.damage().is_some() {
+        if engine.read_errors() == 0 || self.scrub.damage().is_some() {
             return;
         }
         tracing::warn!("the engine has failed; verifying its files before the node exits");

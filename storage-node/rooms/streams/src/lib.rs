@@ -136,7 +136,8 @@ pub struct Streams {
 
 impl Room for Streams {
     fn start(self: Arc<Self>) {
-        self.cluster.run("tend change logs", &self, async |room| room.tend_change_logs().await);
+        self.cluster
+            .run("maintain change logs", &self, async |room| room.maintain_change_logs().await);
     }
 }
 

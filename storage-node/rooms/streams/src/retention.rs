@@ -41,7 +41,7 @@ struct Batch {
 
 impl Streams {
     /// Tends the change logs of the groups that this node leads, until it stops.
-    pub(crate) async fn tend_change_logs(&self) {
+    pub(crate) async fn maintain_change_logs(&self) {
         let token = self.cluster.tasks.token();
         let shortest = self.upkeep.stream_retention.min(self.upkeep.stream_shard);
         let every = (shortest / 4).clamp(LOOK_EVERY_MIN, LOOK_EVERY_MAX);
@@ -53,20 +53,20 @@ impl Streams {
             }
             for (group, local) in &*self.cluster.groups.all() {
                 let Ok(leader) = local.lead() else { continue };
-                if let Err(refusal) = self.tend_group(*group, &leader).await {
+                if let Err(refusal) = self.maintain_group(*group, &leader).await {
                     tracing::debug!(%group, ?refusal, "change log maintenance failed; will retry");
                 }
             }
         }
     }
 
-    async fn tend_group(&self, group: GroupId, leader: &Leader) -> Result<(), Refusal> {
+    async fn maintain_group(&self, group: GroupId, leader: &Leader) -> Result<(), Refusal> {
         let partitions = partitions_of(&*self.cluster.engine.snapshot(), group)?;
         for (partition_id, row) in partitions {
             let partition = row.partition(group, partition_id);
             // Only full batches are repeated. On a busy table, another record expires during each batch.
             while self.trim(leader, &partition).await?.is_some_and(|batch| batch.is_full) {}
-            self.tend_marks(leader, &partition, &row).await?;
+            self.maintain_marks(leader, &partition, &row).await?;
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Streams {
     }
 
     /// Removes marks that are no longer needed, and ends a shard that has been open for long.
-    async fn tend_marks(
+    async fn maintain_marks(
         &self,
         leader: &Leader,
         partition: &PartitionRow,

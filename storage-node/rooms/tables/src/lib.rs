@@ -36,8 +36,9 @@ pub struct Tables {
 
 impl Room for Tables {
     fn start(self: Arc<Self>) {
-        self.cluster
-            .run_as_meta_leader("tend tables", &self, async |room| room.tend_tables().await);
+        self.cluster.run_as_meta_leader("maintain tables", &self, async |room| {
+            room.maintain_tables().await
+        });
         self.cluster.run_as_meta_leader("remove dropped data", &self, async |room| {
             room.remove_dropped().await
         });

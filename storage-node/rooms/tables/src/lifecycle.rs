@@ -24,7 +24,7 @@ enum TableStep {
 
 impl Tables {
     /// Continues the creation, the change or the deletion of tables.
-    pub(super) async fn tend_tables(&self) {
+    pub(super) async fn maintain_tables(&self) {
         let state = self.cluster.catalog.current();
         if state.cluster.is_none() {
             if let Err(refusal) = self.cluster.found().await {

@@ -106,9 +106,9 @@ impl Room for Transactions {
 
     fn start_group(self: Arc<Self>, local: &LocalGroup) {
         let (group, tasks) = (local.replica.id(), self.cluster.tasks.clone());
-        local
-            .tasks
-            .spawn(&tasks, "tend transactions", async move { self.tend_transactions(group).await });
+        local.tasks.spawn(&tasks, "maintain transactions", async move {
+            self.maintain_transactions(group).await
+        });
     }
 }
 

@@ -43,7 +43,7 @@ const SWEEPS_MAX: usize = 200;
 impl Transactions {
     /// Looks after the locks of one group while this node leads it. Each group has its own task, so that a coordinator that
     /// does not answer delays no other group.
-    pub(crate) async fn tend_transactions(&self, group: GroupId) {
+    pub(crate) async fn maintain_transactions(&self, group: GroupId) {
         let token = self.cluster.tasks.token();
         let Some(local) = self.cluster.groups.get(group) else {
             return;

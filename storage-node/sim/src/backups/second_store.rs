@@ -77,7 +77,7 @@ fn a_backup_is_restored_from_its_copy_when_the_first_store_is_lost() {
         let manifest = format!("backups/{id}/backup.json");
         assert!(nodes.second_store.get(&manifest).await.is_ok());
         // The nodes of tests keep no copies of deleted backups. After its work, the call waits for a change.
-        assert!(timeout(SOON, leader.backups.tend_second_store()).await.is_err());
+        assert!(timeout(SOON, leader.backups.maintain_second_store()).await.is_err());
         assert!(nodes.second_store.get(&manifest).await.is_err());
         nodes.stop().await;
     });

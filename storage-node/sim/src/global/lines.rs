@@ -106,12 +106,12 @@ fn the_lag_of_a_cut_link_survives_a_restart() {
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn all_nodes_carry_the_changes_of_a_busy_link_and_a_lost_carrier_loses_none() {
+fn all_nodes_carry_the_changes_of_a_busy_link_and_a_lost_delegate_loses_none() {
     simulate(async {
         let (world, value) = (World::with_table(3, &[0, 0]).await, "v".repeat(70_000));
         let region = world.region(1);
         let follower = region.nodes.iter().position(|node| !node.cluster.leads_meta()).unwrap();
-        let carrier = (1, region.nodes[follower].cluster.node_id());
+        let delegate = (1, region.nodes[follower].cluster.node_id());
         let writing = async {
             for key in 0..80 {
                 world.write(0, &key.to_string(), Some(&value)).await;
@@ -121,7 +121,7 @@ fn all_nodes_carry_the_changes_of_a_busy_link_and_a_lost_carrier_loses_none() {
         let cutting = async {
             region.eventually("spread", || world.fetchers.lock().len() == 3).await;
             world.fetchers.lock().clear();
-            region.eventually("fetched", || world.fetchers.lock().contains(&carrier)).await;
+            region.eventually("fetched", || world.fetchers.lock().contains(&delegate)).await;
             region.cut_off(follower, true);
             sleep(SECOND * 12).await;
             region.cut_off(follower, false);

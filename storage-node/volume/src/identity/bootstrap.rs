@@ -24,8 +24,8 @@ mod founding;
 mod joining;
 mod lineage;
 mod peers;
+mod reassignment;
 mod renewal;
-mod reseating;
 mod seats;
 
 use std::path::PathBuf;
@@ -48,8 +48,8 @@ pub use self::details::{Details, DetailsAnswer, details_of};
 pub use self::joining::{Admission, Applicant, applicant_in, lost_volume};
 pub use self::lineage::{LineageAnswer, ask_lineage, lineage_question_in};
 use self::peers::{Answer, Ask};
+pub use self::reassignment::{Reassignment, reassign_id};
 pub use self::renewal::{Renewal, renewal_in};
-pub use self::reseating::{Reseating, reseat};
 pub use self::seats::{
     Retirement, Seat, Seats, Standing, Tenure, standing_of, standing_or_problem,
 };
@@ -204,7 +204,7 @@ impl Bootstrap {
             Ok(Ask::Address(node)) => self.answer_address(node),
             Ok(Ask::Lineage(_)) => self.answer_lineage(),
             Ok(Ask::Details) => self.answer_details(),
-            Ok(Ask::Reseat(order)) => self.answer_reseating(order),
+            Ok(Ask::Reseat(order)) => self.answer_reassignment(order),
             Err(problem) => Answer::Refused(problem.to_string()),
         };
         encode(&answer)

@@ -14,11 +14,11 @@ use stator_types::Hlc;
 use crate::adopt::{Verdict, admit, change_member, judge, note_missing, note_state, remove_member};
 use crate::incarnation::{add_member, begin_rejoin, detach, new_replica, next_incarnation};
 use crate::leave::{Standing, is_drained, note_drained};
+use crate::maintain::note_synced;
 use crate::proof::{note_first_incarnation, pruned};
 use crate::protocol::ReplicaState;
 use crate::state::{sends_items_to, state_of};
-use crate::tend::note_synced;
-use crate::upkeep::{Steady, advance_horizon, tend_links};
+use crate::upkeep::{Steady, advance_horizon, maintain_links};
 
 pub(super) const REGIONS: [&str; 3] = ["a", "b", "c"];
 const DAY_MILLIS: u64 = 1_000;
@@ -234,7 +234,7 @@ impl World {
                         )
                     })
                     .collect();
-                tend_links(global, &silent, self.now_millis);
+                maintain_links(global, &silent, self.now_millis);
                 advance_horizon(global, self.now_millis, timing);
                 rows.retain(|_, (version, is_item)| {
                     *is_item || version.millis() >= global.horizon_millis

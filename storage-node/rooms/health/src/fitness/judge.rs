@@ -100,7 +100,7 @@ pub(crate) struct Round {
     /// How long the node has waited for the answers. On a slow network that exceeds [`ROUND`].
     pub(crate) took: Duration,
     /// The engine's count of suspected corruptions since the node started.
-    pub(crate) suspicions: u64,
+    pub(crate) read_errors: u64,
 }
 
 /// Judges one node's fitness to lead, from the rounds that it has observed.
@@ -116,7 +116,7 @@ pub(crate) struct Judge {
     /// Consecutive rounds in which this node was far from its peers.
     far_rounds: u32,
     /// The engine's count in the last round.
-    suspicions: u64,
+    read_errors: u64,
     /// A node that has never reached another is not cut off: it may be the first of its cluster.
     was_answered: bool,
     episode: Option<Episode>,
@@ -163,7 +163,7 @@ impl Judge {
 
     /// Adds the observations of a round, and judges the node again.
     pub(crate) fn take(&mut self, round: Round) {
-        let Round { at, asked, answers, sync, round_trip, took, suspicions } = round;
+        let Round { at, asked, answers, sync, round_trip, took, read_errors } = round;
         self.own.round_trip_millis =
             round_trip.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         let was_cut_off = self.is_cut_off();
@@ -192,7 +192,10 @@ impl Judge {
         // Count rounds, because when all links become slow, a leader notices that some rounds before its followers.
         self.far_rounds = if self.is_far() { self.far_rounds.saturating_add(1) } else { 0 };
         let found = [
-            (std::mem::replace(&mut self.suspicions, suspicions) < suspicions, UnfitReason::Damage),
+            (
+                std::mem::replace(&mut self.read_errors, read_errors) < read_errors,
+                UnfitReason::Damage,
+            ),
             (was_paused, UnfitReason::Pause),
             (sync.is_some() && self.slow_rounds >= ROUNDS_IN_A_ROW, UnfitReason::Disk),
             (

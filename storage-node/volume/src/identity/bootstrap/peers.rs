@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::super::volume::Founding;
 use super::hex_id;
 use super::joining::Applicant;
+use super::reassignment::Reassignment;
 use super::renewal::Renewal;
-use super::reseating::Reseating;
 use super::seats::{Seat, Standing};
 
 /// The timeout of one request to a peer. It allows for the four round trips of a new TLS connection.
@@ -43,7 +43,7 @@ pub(super) enum Ask {
     /// Report the details of your volume. Since release 0.4.
     Details,
     /// Take the id of a node whose volume is lost. Since release 0.4.
-    Reseat(Reseating),
+    Reseat(Reassignment),
 }
 
 /// A peer's answer to an [`Ask`].

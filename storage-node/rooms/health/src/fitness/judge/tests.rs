@@ -3,7 +3,7 @@ use super::*;
 /// Three nodes, which ask each other in turn.
 struct World {
     /// Of the first node.
-    suspicions: u64,
+    read_errors: u64,
     judges: [Judge; 3],
     at: Duration,
     /// Calls that fail: from, to.
@@ -21,7 +21,7 @@ impl World {
             cuts: Vec::new(),
             sync_millis: [1; 3],
             stopped: None,
-            suspicions: 0,
+            read_errors: 0,
         };
         assert_eq!(world.after(10), [None; 3]);
         world
@@ -43,7 +43,7 @@ impl World {
                     asked: (0..3).filter(|to| *to != me).map(NodeId).collect(),
                     answers: answers.map(|(node, vitals)| (NodeId(node), vitals)).collect(),
                     sync: Some(Duration::from_millis(millis)),
-                    suspicions: if me == 0 { self.suspicions } else { 0 },
+                    read_errors: if me == 0 { self.read_errors } else { 0 },
                 };
                 if self.stopped != Some(me) {
                     judge.take(round);
@@ -110,10 +110,10 @@ fn a_pause_counts_against_the_node_that_was_paused() {
 
 #[test]
 fn a_node_rests_after_each_read_that_has_met_damage() {
-    let mut world = World { suspicions: 1, ..World::new() };
+    let mut world = World { read_errors: 1, ..World::new() };
     assert_eq!(world.after(1), [Some(UnfitReason::Damage), None, None]);
     assert_eq!(world.rest().as_secs(), 30);
-    world.suspicions += 1;
+    world.read_errors += 1;
     assert_eq!(world.after(1), [Some(UnfitReason::Damage), None, None]);
 }
 

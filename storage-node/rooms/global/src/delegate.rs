@@ -1,7 +1,7 @@
 //! Spreads the incoming changes of a busy link over the nodes. Since format level 4 (ADR 0057).
 //!
-//! The link stays on the leader of the meta group, and makes every decision. But the nodes take turns as the *carrier* of a page. A carrier
-//! fetches the page, keeps its items, and writes them when the link says so. After any failure the link does without carriers for a while.
+//! The link stays on the leader of the meta group, and makes every decision. But the nodes take turns as the *delegate* of a page. A delegate
+//! fetches the page, keeps its items, and writes them when the link says so. After any failure the link does without delegates for a while.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,16 +20,16 @@ use super::GlobalTables;
 use super::apply::Origin;
 use super::protocol::{Answer, Request, to_json};
 
-/// A link uses carriers while its pages are at least this large. For smaller ones, the two messages cost more than the items.
+/// A link uses delegates while its pages are at least this large. For smaller ones, the two messages cost more than the items.
 const BUSY_BYTES_MIN: usize = 64 << 10;
-/// How long a link does without carriers after one has failed.
+/// How long a link does without delegates after one has failed.
 const REST: Duration = Duration::from_secs(60);
-/// A carrier drops a page that no link has asked for within this time.
+/// A delegate drops a page that no link has asked for within this time.
 const KEPT_FOR: Duration = Duration::from_secs(30);
-/// The most bytes of items that a carrier keeps.
+/// The most bytes of items that a delegate keeps.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
-/// A page whose items a carrier keeps.
+/// A page whose items a delegate keeps.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Carried {
     node: NodeId,
@@ -38,13 +38,13 @@ pub(super) struct Carried {
     pub(super) size_bytes: usize,
 }
 
-/// Whether a link uses carriers.
+/// Whether a link uses delegates.
 #[derive(Debug, Default, Clone, Copy, PartialEq)]
 pub(super) enum Flow {
     #[default]
     Light,
     Busy,
-    /// A carrier has failed at this time.
+    /// A delegate has failed at this time.
     Resting(Instant),
 }
 
@@ -57,13 +57,13 @@ impl Flow {
     }
 }
 
-/// The pages that this node keeps as a carrier, each with its time of arrival and its size.
+/// The pages that this node keeps as a delegate, each with its time of arrival and its size.
 #[derive(Default)]
 pub(super) struct KeptPages(BTreeMap<u128, (Instant, usize, Vec<VersionedItem>)>);
 
 impl GlobalTables {
-    /// Draws the carrier of a page from the nodes that answer. `None` for this node.
-    pub(super) fn draw_carrier(&self) -> Option<NodeId> {
+    /// Draws the delegate of a page from the nodes that answer. `None` for this node.
+    pub(super) fn draw_delegate(&self) -> Option<NodeId> {
         let others = Vec::from_iter(
             self.cluster.other_nodes().filter(|node| !self.cluster.reach.is_silent(*node)),
         );
@@ -99,7 +99,7 @@ impl GlobalTables {
         Some(Answer { carried, ..Answer::decode(&answer)? })
     }
 
-    /// Has the carrier write its page into `table`. Returns whether it has written all items.
+    /// Has the delegate write its page into `table`. Returns whether it has written all items.
     pub(super) async fn apply_on(&self, Carried { node, id, .. }: Carried, table: &Table) -> bool {
         let request =
             DataRequest::Carry(CarryAsk::Apply(id, table.row.name.clone(), table.storage_id()));
@@ -109,7 +109,7 @@ impl GlobalTables {
         )
     }
 
-    /// Fetches or writes a page, as its carrier.
+    /// Fetches or writes a page, as its delegate.
     #[boxed]
     pub async fn carry_for_leader(&self, ask: CarryAsk) -> Result<DataAnswer, Refusal> {
         let answer = match ask {

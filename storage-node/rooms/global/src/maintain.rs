@@ -21,7 +21,7 @@ const SETTING_STEPS_MAX: usize = 4;
 
 impl Link {
     /// Repeats the periodic work of a session with the state `other`.
-    pub(super) async fn tend(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
+    pub(super) async fn maintain(&self, other: &ReplicaState) -> Result<Infallible, Interrupt> {
         loop {
             self.save(other).await?;
             let has_all = self.caught_up_millis.lock().is_some()

@@ -18,7 +18,7 @@ use crate::identity::volume::Founding;
 
 /// The command that gives a process with an empty volume the id of a lost node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reseating {
+pub struct Reassignment {
     /// The id and incarnation of the lost node, and the token of the process.
     pub seat: Seat,
     /// The format level that the volume will require.
@@ -29,18 +29,18 @@ pub struct Reseating {
     pub lineage: String,
 }
 
-/// Sends the order to the process at the address of `node`.
+/// Sends the command to the process at the address of `node`.
 ///
 /// # Errors
-/// A human-readable reason why the process has not confirmed the order.
+/// A human-readable reason why the process has not confirmed the command.
 #[boxed]
-pub async fn reseat(
+pub async fn reassign_id(
     transport: &dyn Transport,
     node: NodeId,
-    order: Reseating,
+    command: Reassignment,
     deadline: Instant,
 ) -> Result<(), String> {
-    match ask_until(transport, node, &Ask::Reseat(order), deadline).await {
+    match ask_until(transport, node, &Ask::Reseat(command), deadline).await {
         Some(Answer::Stored) => Ok(()),
         Some(Answer::Refused(reason)) => Err(reason),
         _ => Err("it does not answer".to_owned()),
@@ -49,8 +49,8 @@ pub async fn reseat(
 
 impl Bootstrap {
     /// Writes the choice before the identity, so that a crash cannot leave the id without the choice.
-    pub(super) fn answer_reseating(&self, order: Reseating) -> Answer {
-        let Reseating { seat, level, founding, lineage } = order;
+    pub(super) fn answer_reassignment(&self, command: Reassignment) -> Answer {
+        let Reassignment { seat, level, founding, lineage } = command;
         let is_meant = seat.token.is_some() && seat.token == self.token.get().copied();
         if !is_meant || self.volume.lock().is_some() {
             return Answer::Refused("it has restarted, or its volume is not empty".to_owned());
