@@ -453,7 +453,7 @@ spec:
                 - message: 'tables: needs dataEvents writes or all'
                   rule: '!has(self.tables) || (has(self.dataEvents) && self.dataEvents != ''none'')'
               autoscaling:
-                description: 'Limits within which the operator makes room when disks fill. Absent: it makes none.'
+                description: 'Limits within which the operator makes space when disks fill. Absent: it makes none.'
                 properties:
                   diskUsedPercent:
                     description: 'The operator acts when so much of one disk is used, with the reserve that its node keeps free. Absent: 80.'

@@ -52,7 +52,7 @@ pub struct CacheKey(Bytes);
 impl CacheKey {
     /// A key of `table`, followed by what `write` appends.
     pub fn new(table: TableId, write: impl FnOnce(&mut Vec<u8>)) -> Self {
-        // Most keys are short: one allocation has room for a table id, two short strings and their ends.
+        // Most keys are short: one allocation has space for a table id, two short strings and their ends.
         let mut bytes = Vec::with_capacity(64);
         bytes.extend_from_slice(table.as_bytes());
         write(&mut bytes);

@@ -48,7 +48,7 @@ pub struct Usage {
     pub entries: u64,
     /// Keys, values and [`ENTRY_OVERHEAD_BYTES`]; approximate.
     pub bytes: u64,
-    /// Bytes evicted since the start, because there was no room (DAX: `EvictedSize`).
+    /// Bytes evicted since the start, because there was no space (DAX: `EvictedSize`).
     pub evicted_bytes: u64,
 }
 
@@ -153,7 +153,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Segment<V> {
         self.cache.insert(key.into(), value);
     }
 
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_capacity(&self, bytes: u64) -> bool {
         self.counts.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.capacity_bytes
     }
 }
@@ -175,7 +175,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Store<V> for MokaStore<V> {
         let key = key.as_bytes();
         let bytes = u64::from(weight(key, &value));
         let _changing = self.lock_of(key).lock();
-        if self.main.has_room(bytes)
+        if self.main.has_capacity(bytes)
             || bytes > self.probation.capacity_bytes
             || self.main.cache.contains_key(key)
             || self.returns(key)

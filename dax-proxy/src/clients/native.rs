@@ -362,7 +362,7 @@ impl Connection<'_> {
         stop: &CancellationToken,
     ) -> Result<bool, End> {
         self.buffer.reserve(READ_BYTES);
-        // A read into all the spare room of a large buffer could take far more than is reserved.
+        // A read into all the spare space of a large buffer could take far more than is reserved.
         let mut stream = stream.take(LARGE_BYTES as u64);
         let read = stream.read_buf(&mut self.buffer);
         let read = match started {

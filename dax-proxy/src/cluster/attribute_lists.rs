@@ -15,7 +15,7 @@ impl Cluster {
         }
         let names = lists.iter().map(|list| list.names.to_vec()).collect();
         let kept = self.ask_all(&KeepLists { lists: names }).await;
-        // A node that has no room for more refuses, too.
+        // A node that has no space for more refuses, too.
         if kept.contains(&Ok(false)) {
             for list in lists {
                 let known = self.ask_all(&FindList { id: list.id }).await;

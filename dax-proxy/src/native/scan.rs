@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::method::Method;
 
-/// Most bytes of a request: the 16 MB of a batch, with room for names, keys and headers.
+/// Most bytes of a request: the 16 MB of a batch, with space for names, keys and headers.
 pub(crate) const REQUEST_BYTES_MAX: usize = 17 * 1024 * 1024;
 
 /// Most containers inside each other, byte strings not counted. A valid request has four.

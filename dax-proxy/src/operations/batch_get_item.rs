@@ -211,13 +211,13 @@ fn consistently(call: &Call) -> Result<Call, Answer> {
 
 /// Returns the items that fit into an answer. `fetched` is the store's first answer.
 fn found(request: BatchRequest<'_>, fetched: Option<StoreAnswer>) -> Found {
-    let (outcome, mut room_bytes) = (outcome(&request), ANSWER_BYTES_MAX);
+    let (outcome, mut spare_bytes) = (outcome(&request), ANSWER_BYTES_MAX);
     let part = |TablePart { table, keys, .. }| {
         let mut consumed = ReadCapacity::default();
         let item = |key: BatchKey| {
             let is_fetched = matches!(key.state, KeyState::Fetched(_));
             let (KeyState::Hit(item) | KeyState::Fetched(item)) = key.state else { return None };
-            room_bytes = room_bytes.checked_sub(item.json_bytes())?;
+            spare_bytes = spare_bytes.checked_sub(item.json_bytes())?;
             if is_fetched {
                 consumed.add(item.read_capacity());
             }

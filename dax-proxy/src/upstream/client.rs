@@ -101,14 +101,14 @@ pub(crate) enum UpstreamError {
     Busy,
     /// It may have been executed.
     Lost,
-    /// The store has answered a read, and the memory budget had no room for the answer.
+    /// The store has answered a read, and the memory budget had no space for the answer.
     NoMemory,
 }
 
 /// The memory in which an answer of the store is kept.
 #[derive(Clone, Copy)]
 pub(crate) enum AnswerMemory<'a> {
-    /// The answer waits for room, and may be dropped.
+    /// The answer waits for space, and may be dropped.
     Read(&'a Reservation),
     /// The answer is always read, because the caches and the client must learn the outcome.
     Write(&'a Reservation),

@@ -191,7 +191,7 @@ impl Lane {
         {
             self.overload = Some(Overload::new(CROWD_TIMEOUT, Refusals::AtOnce, now));
         }
-        if self.queue.len() == 0 && self.has_room() {
+        if self.queue.len() == 0 && self.has_capacity() {
             return Arrival::Starts(self.start(now));
         }
         match (self.refuses_at_once(caller, load, now), &self.overload) {
@@ -261,7 +261,7 @@ impl Lane {
             return Some((id, Verdict::IsRefused));
         }
         self.overload.take_if(|overload| now - overload.late_at > CALM);
-        if !self.has_room() {
+        if !self.has_capacity() {
             return None;
         }
         let id = self.queue.pop(now)?;
@@ -285,10 +285,10 @@ impl Lane {
         }
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         match (self.running_max, &self.overload) {
             (Some(running_max), _) => self.running < running_max,
-            (None, Some(overload)) => overload.window.has_room(self.running),
+            (None, Some(overload)) => overload.window.has_capacity(self.running),
             (None, None) => true,
         }
     }

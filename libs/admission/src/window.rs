@@ -22,7 +22,7 @@ impl Window {
     }
 
     /// Whether another request may start beside `running` ones.
-    pub(crate) fn has_room(&self, running: usize) -> bool {
+    pub(crate) fn has_capacity(&self, running: usize) -> bool {
         (running + 1) as f64 <= self.size
     }
 

@@ -21,10 +21,10 @@ const VALUE_BYTES: usize = 64;
 const MAP_BYTES: usize = 640;
 /// A member of a list of the request itself, such as a key of a batch.
 const PART_BYTES: usize = 2_048;
-/// A member of `TransactItems`, which has room for all four kinds of action. Even `{}` takes 5 KB.
+/// A member of `TransactItems`, which has space for all four kinds of action. Even `{}` takes 5 KB.
 const ACTION_BYTES: usize = 6 * 1_024;
 
-/// The answer to a request for which the budget has no room. SDKs retry it with backoff.
+/// The answer to a request for which the budget has no space. SDKs retry it with backoff.
 pub fn throttled(_: Exhausted) -> ApiError {
     ApiError::new(
         ErrorCode::ThrottlingException,

@@ -12,7 +12,7 @@ use crate::{Dimension, TargetId};
 
 /// Amazon's quota for DynamoDB.
 pub(crate) const TARGETS_MAX: usize = 5_000;
-/// Deregistered targets whose activities are kept. The one with the oldest last activity makes room.
+/// Deregistered targets whose activities are kept. The one with the oldest last activity makes space.
 pub(crate) const FORMER_TARGETS_MAX: usize = 1_000;
 pub(crate) const TAGS_MAX: usize = 50;
 /// Each activity rewrites its target, and every node has all targets in memory. So these two are lower than Amazon's.
@@ -138,7 +138,7 @@ impl Target {
         self.progress.has_fitted = false;
     }
 
-    /// `outcome` has the status message. The oldest activity makes room.
+    /// `outcome` has the status message. The oldest activity makes space.
     pub(crate) fn record(
         &mut self,
         millis: u64,

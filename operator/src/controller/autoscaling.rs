@@ -1,4 +1,4 @@
-//! Makes room when a disk fills, in the steps that `plan::autoscaling` decides on.
+//! Makes space when a disk fills, in the steps that `plan::autoscaling` decides on.
 
 use kube::Resource as _;
 
@@ -40,7 +40,7 @@ pub(super) async fn grown(
 }
 
 /// Takes the next step if a disk fills. `cluster` has the settings that its pods are to have.
-pub(super) async fn make_room(
+pub(super) async fn make_space(
     cluster: &StorageCluster,
     standing: &Standing,
     observed: &StorageObservation,

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     Context, ReconcileError, absence,
-    autoscaling::{grown, make_room},
+    autoscaling::{grown, make_space},
     backup_store,
     disruption::disrupt,
     encryption, guests, is_paused, lineage, live_cluster,
@@ -186,7 +186,7 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
     }
     grow_volumes(&usable, &written.spec, &standing, &mut plan, context).await?;
     let has_served = plan.health == Health::Synced;
-    make_room(&usable, &standing, &observed, &mut plan, context).await?;
+    make_space(&usable, &standing, &observed, &mut plan, context).await?;
     if let Some(step) = plan.resize.clone() {
         resize(&step, &usable, standing, &observed, &mut plan, &keys, context).await?;
     }

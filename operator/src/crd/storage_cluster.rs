@@ -82,7 +82,7 @@ pub struct StorageClusterSpec {
         "(has(self.storageClassName) ? self.storageClassName : '') == (has(oldSelf.storageClassName) ? oldSelf.storageClassName : '')")
         .message("volume.storageClassName: is fixed at creation").field_path(".storageClassName"))]
     pub volume: Volume,
-    /// Limits within which the operator makes room when disks fill. Absent: it makes none.
+    /// Limits within which the operator makes space when disks fill. Absent: it makes none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscaling: Option<Autoscaling>,
     /// When partitions split. A change restarts one node at a time.

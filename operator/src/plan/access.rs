@@ -102,7 +102,7 @@ impl Entity {
         self.kind == Kind::Role && self.name.starts_with(SERVICE_ACCOUNT_PREFIX)
     }
 
-    /// A managed policy with those grants of this role that its inline policies have no room for. Numbers start at 1.
+    /// A managed policy with those grants of this role that its inline policies have no space for. Numbers start at 1.
     pub fn overflow_policy(&self, number: usize) -> Self {
         Self { kind: Kind::Policy, name: format!("{}+{number}", self.name) }
     }

@@ -1,4 +1,4 @@
-//! Decides how a cluster gets more room when a disk fills, within the limits of `spec.autoscaling`.
+//! Decides how a cluster gets more space when a disk fills, within the limits of `spec.autoscaling`.
 //!
 //! The operator neither rewrites the spec nor keeps a note. It takes one step, and [`grown`] reads the result from the objects themselves:
 //! one larger claim, or more pods. The plans for volumes and for nodes then see a spec that asks for it, and do the rest.
@@ -20,9 +20,9 @@ use crate::{
     size::Size,
 };
 
-/// Leaves time to grow a volume, and room for the copies that move to new nodes.
+/// Leaves time to grow a volume, and space for the copies that move to new nodes.
 const USED_PERCENT: i32 = 80;
-/// So long after a volume was made, data may still be moving to it, and the other disks have yet to give their room back.
+/// So long after a volume was made, data may still be moving to it, and the other disks have yet to give their space back.
 const SETTLING: SignedDuration = SignedDuration::from_mins(30);
 /// Some providers take whole GiB only.
 const GIB: i128 = 1 << 30;
@@ -72,7 +72,7 @@ pub enum RoomStep {
     Stuck(String),
 }
 
-/// The spec with the room that the cluster has got within its limits. `nodes` are those that it has.
+/// The spec with the space that the cluster has got within its limits. `nodes` are those that it has.
 pub fn grown(
     spec: &StorageClusterSpec,
     nodes: &Size,

@@ -199,7 +199,7 @@ async fn a_refused_config_map_holds_up_no_revocation() {
 }
 
 #[tokio::test]
-async fn a_user_whose_policies_leave_no_room_for_the_lock_is_locked_all_the_same() {
+async fn a_user_whose_policies_leave_no_space_for_the_lock_is_locked_all_the_same() {
     let world = world().await;
     let full = json!({"Id": "x".repeat(2_000)}).to_string();
     let spec = json!({"inlinePolicies": {"own": full}});

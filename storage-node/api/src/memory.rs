@@ -50,7 +50,7 @@ async fn grow_reservation(memory: &Reservation, bytes: usize) -> Result<Duration
     Ok(started.elapsed())
 }
 
-/// Whether the operation changes nothing and may have a large answer. The node drops such an answer if it has no room for it.
+/// Whether the operation changes nothing and may have a large answer. The node drops such an answer if it has no space for it.
 pub(super) fn is_large_read(operation: Operation) -> bool {
     matches!(
         operation,

@@ -338,7 +338,7 @@ impl Api {
             guard.catch_up().await;
             requester.refresh(guard, guard.now()).map_err(|error| not_verified(&error))?;
         };
-        // The body must not stay in memory while the answer waits for room.
+        // The body must not stay in memory while the answer waits for space.
         drop(body);
         if is_large_read(operation) {
             memory.keep(answer.len()).await.map_err(throttled)?;

@@ -257,7 +257,7 @@ impl FjallEngine {
     }
 
     /// Seals the memtables that a batch would overfill.
-    fn make_room(
+    fn make_space(
         &self,
         writing: &mut Sealer,
         sizes: &[(Keyspace, u64)],
@@ -373,7 +373,7 @@ impl Engine for FjallEngine {
             std::thread::sleep(pause);
         }
         let mut writing = self.writing.lock();
-        self.make_room(&mut writing, &sizes)?;
+        self.make_space(&mut writing, &sizes)?;
         self.commit(&mut writing, batch, &sizes)
     }
 

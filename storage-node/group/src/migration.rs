@@ -215,7 +215,7 @@ impl Unsent {
         self.written.keys.lock().has_overflowed
     }
 
-    /// Whether the migration can afford to go slowly: it still scans, and the writes of clients leave room for the scan.
+    /// Whether the migration can afford to go slowly: it still scans, and the writes of clients leave space for the scan.
     pub fn has_time(&self) -> bool {
         !self.unread.is_empty() && !self.is_crowded
     }
@@ -239,10 +239,10 @@ impl Unsent {
     ) -> Result<Entries, EngineError> {
         self.written.keys.lock().extend(self.in_flight.drain(..));
         let (mut entries, mut size_bytes) = (Entries::new(), 0_usize);
-        let has_room = |entries: &Entries, size_bytes: usize| {
+        let has_capacity = |entries: &Entries, size_bytes: usize| {
             entries.len() < BATCH_KEYS_MAX && size_bytes < size_bytes_max
         };
-        while has_room(&entries, size_bytes) {
+        while has_capacity(&entries, size_bytes) {
             let Some(key) = self.written.keys.lock().pop() else { break };
             // The scan will find what the key has then.
             if is_in(&self.unread, &key) {
@@ -258,7 +258,7 @@ impl Unsent {
             let from = range.clone();
             let (lower, upper) = borrowed(&from);
             for row in engine.scan(Keyspace::Items, lower, upper, Direction::Forward) {
-                if !has_room(&entries, size_bytes) {
+                if !has_capacity(&entries, size_bytes) {
                     return Ok(entries);
                 }
                 let (key, value) = row?;

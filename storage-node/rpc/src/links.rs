@@ -161,7 +161,7 @@ impl Link {
         self.state.lock().answered_at.is_none_or(|at| at.elapsed() >= limit)
     }
 
-    /// Waits until the window has room for a message. `size` gets the limit for one message, and returns the size of this one.
+    /// Waits until the window has space for a message. `size` gets the limit for one message, and returns the size of this one.
     ///
     /// The last message may overfill the window. Otherwise large entries would leave the link idle for a round trip each.
     pub async fn admit(&self, size: impl FnOnce(usize) -> usize) -> Flight<'_> {

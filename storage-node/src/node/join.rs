@@ -244,7 +244,7 @@ impl Joining {
         follower.begin(&self.tasks);
     }
 
-    /// Waits until the disk has room for a start, and returns its size; `None` for a node in memory.
+    /// Waits until the disk has space for a start, and returns its size; `None` for a node in memory.
     async fn wait_for_disk(&self) -> Result<Option<u64>, StartError> {
         let unusable = |source| StartError::DataDir { path: self.volume.path().to_owned(), source };
         let waits = |reason| self.readiness.set_not_ready(reason);

@@ -135,7 +135,7 @@ async fn wait_until_settled(client: &Client, node: &Process) {
 
 #[tokio::test]
 #[ignore = "cargo xtask test --extended"]
-async fn a_full_disk_takes_no_more_data_and_deletions_make_room() {
+async fn a_full_disk_takes_no_more_data_and_deletions_make_space() {
     let disk = SmallDisk::new(DISK_MIB);
     let mut node = disk.dev();
     let client = Client::signed();
@@ -355,7 +355,7 @@ async fn a_node_waits_for_a_disk_that_others_have_filled() {
     assert!(node.terminate());
     let foreign = disk.fill(0);
     node.start();
-    eventually("waiting for room", || async {
+    eventually("waiting for space", || async {
         let said = node.ready(&client).await;
         said.is_err_and(|reason| reason.contains("is full"))
     })

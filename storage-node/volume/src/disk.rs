@@ -1,8 +1,8 @@
 //! Watches how much space a node's disk has.
 //!
-//! A deletion needs room before it frees any: for the log, for the engine's journal, and for the files that a compaction
+//! A deletion needs space before it frees any: for the log, for the engine's journal, and for the files that a compaction
 //! writes before it removes the old ones. So the node keeps a reserve free, and refuses writes that add data once only the
-//! reserve is left. If something else fills the disk, the node removes its spare file, which makes room for a start and for
+//! reserve is left. If something else fills the disk, the node removes its spare file, which makes space for a start and for
 //! deletions.
 //!
 //! The decisions are pure (`reserve_bytes`, `Shortage`); [`Disk`] looks and acts.
@@ -32,7 +32,7 @@ const LOOK_EVERY_MAX: Duration = Duration::from_secs(2);
 /// More than a fast NVMe disk writes.
 const FILLED_BYTES_PER_MILLI: u64 = 8 << 20;
 
-/// The reserve beside the room for compactions: a sixteenth of the disk, for journals and new segments of the log.
+/// The reserve beside the space for compactions: a sixteenth of the disk, for journals and new segments of the log.
 const RESERVE_SHARE: u64 = 16;
 const RESERVE_BYTES_MIN: u64 = 32 << 20;
 const RESERVE_BYTES_MAX: u64 = 512 << 20;
@@ -43,7 +43,7 @@ const MARGIN_BYTES_MAX: u64 = 4 << 30;
 /// The space that a few flushes and segments of the log take.
 const STEPS_BYTES: u64 = 256 << 20;
 
-/// The room that a start needs: two segments of the log, and a little for everything else.
+/// The space that a start needs: two segments of the log, and a little for everything else.
 const START_BYTES: u64 = 36 << 20;
 
 /// The file that the node removes when nothing else is left, and how much of the disk it may take.
@@ -88,7 +88,7 @@ fn pause_after(status: &DiskStatus) -> Duration {
         .clamp(LOOK_EVERY, LOOK_EVERY_MAX)
 }
 
-/// Whether a disk is short of room. It stays short until an eighth more than the reserve is free, so that the node does not
+/// Whether a disk is short of space. It stays short until an eighth more than the reserve is free, so that the node does not
 /// accept and refuse writes in turn.
 #[derive(Debug, Default)]
 struct Shortage(bool);
@@ -190,7 +190,7 @@ impl Disk {
         directory.map(|path| Ok(space(path)?.0)).transpose()
     }
 
-    /// Waits until the disk has room for a start, and removes the spare file if that helps. Calls `waits` with the reason while
+    /// Waits until the disk has space for a start, and removes the spare file if that helps. Calls `waits` with the reason while
     /// it waits.
     ///
     /// # Errors
@@ -306,7 +306,7 @@ fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes >> 20)
 }
 
-/// The size of the disk that holds `directory`, and the room that this process may use, both in bytes.
+/// The size of the disk that holds `directory`, and the space that this process may use, both in bytes.
 fn space(directory: &Path) -> io::Result<(u64, u64)> {
     let disk = rustix::fs::statvfs(directory)?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -322,11 +322,11 @@ fn give_up_spare(directory: &Path) -> io::Result<bool> {
     }
 }
 
-/// Makes the spare file, if there is none and it fits into `room_bytes`.
-fn make_spare(directory: &Path, size_bytes: u64, room_bytes: u64) -> io::Result<()> {
+/// Makes the spare file, if there is none and it fits into `space_bytes`.
+fn make_spare(directory: &Path, size_bytes: u64, space_bytes: u64) -> io::Result<()> {
     let path = directory.join(SPARE_FILE);
     let length = (size_bytes / SPARE_SHARE).min(SPARE_BYTES_MAX);
-    if room_bytes < length * 2 || fs::exists(&path)? {
+    if space_bytes < length * 2 || fs::exists(&path)? {
         return Ok(());
     }
     let made = fill(&path, length);
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_stays_short_until_there_is_room_for_a_while() {
+    fn a_disk_stays_short_until_there_is_space_for_a_while() {
         let mut shortage = Shortage::default();
         let looks = [(100, false), (79, true), (80, true), (89, true), (90, false), (80, false)];
         for (free, is_short) in looks {
@@ -396,7 +396,7 @@ mod tests {
         disk.look(path, &MemoryEngine::new(), &mut shortage).unwrap();
         let status = disk.status();
         assert!(status.free_bytes > 0 && status.free_bytes <= status.size_bytes);
-        assert!(!status.is_short, "the test has a disk with room");
+        assert!(!status.is_short, "the test has a disk with space");
         let spare = fs::metadata(path.join(SPARE_FILE)).unwrap();
         assert!(spare.len() >= MIB);
         assert!(give_up_spare(path).unwrap() && !give_up_spare(path).unwrap());

@@ -105,7 +105,7 @@ impl Schedule {
         })
     }
 
-    /// Bounds the memory. The ledger has room for two batches in each lane, with filtered records between all of theirs.
+    /// Bounds the memory. The ledger has space for two batches in each lane, with filtered records between all of theirs.
     pub(super) fn wants_records(&self) -> bool {
         let Rules { lanes, batch_size, .. } = self.rules;
         let bytes: usize = self.lanes.iter().map(|lane| lane.waiting_bytes).sum();

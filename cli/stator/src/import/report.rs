@@ -103,7 +103,7 @@ impl Report {
         }
         if let Some(rejects) = &self.rejects {
             let reason = reason.replace(['\t', '\n', '\r'], " ");
-            // The summary still counts a row that the disk has no room for.
+            // The summary still counts a row that the disk has no space for.
             if let Err(error) = writeln!(rejects.lock(), "{file}\t{line}\t{reason}") {
                 self.say(&format!("the --rejects file cannot be written: {error}"));
             }

@@ -38,7 +38,7 @@ pub(super) fn attributes(item: &Item, keys: &[KeyAttribute]) -> String {
     grid(&["ATTRIBUTE", "TYPE", "VALUE"], rows)
 }
 
-/// Items with a column for each attribute, and the number of attributes for which there is no room.
+/// Items with a column for each attribute, and the number of attributes for which there is no space.
 pub(super) fn table(
     items: &[Item],
     keys: &[KeyAttribute],

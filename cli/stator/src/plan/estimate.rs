@@ -26,7 +26,7 @@ const REWRITE_FACTOR: f64 = 2.0;
 /// The log and the reserve at their largest (docs/reference/limits.md, docs/explanation/guarantees.md).
 const FIXED_DISK_BYTES: f64 = 3.0 * GIB;
 const FIXED_MEMORY_BYTES: f64 = 512.0 * MIB;
-/// The top-level indexes of table files stay in memory. The cache needs room for the filters that they lead to.
+/// The top-level indexes of table files stay in memory. The cache needs space for the filters that they lead to.
 const MEMORY_PER_DISK: f64 = 1.0 / 256.0;
 
 #[derive(Debug, Serialize)]

@@ -114,7 +114,7 @@ fn single(
     write: impl FnOnce(&mut Writer),
 ) -> Bytes {
     let capacity = consumed.compact();
-    // A vector without spare room becomes `Bytes` without another allocation.
+    // A vector without spare space becomes `Bytes` without another allocation.
     let frame_bytes = 2 + usize::from(maps == Maps::Indefinite);
     let capacity_bytes = capacity.as_ref().map_or(0, |capacity| capacity.len() + 4);
     let mut writer = Writer::with_capacity(frame_bytes + size_bytes + capacity_bytes);

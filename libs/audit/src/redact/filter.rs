@@ -42,7 +42,7 @@ pub(super) fn body(bytes: &[u8], category: Category) -> Redacted {
 }
 
 impl Filter {
-    /// Returns the filtered value and its size. `bytes_max` must have room for a marker.
+    /// Returns the filtered value and its size. `bytes_max` must have space for a marker.
     fn value(&mut self, json: &str, bytes_max: usize, depth: usize) -> (Value, usize) {
         if !json.starts_with(['{', '[']) {
             return self.scalar(json, bytes_max);

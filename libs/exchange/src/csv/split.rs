@@ -32,7 +32,7 @@ pub(super) enum Split {
     BehindQuote(usize),
 }
 
-/// The most values of a row. An item of 400 KB has no room for more attributes, and a row of delimiters alone would fill the memory.
+/// The most values of a row. An item of 400 KB has no space for more attributes, and a row of delimiters alone would fill the memory.
 pub(super) const CELLS_MAX: usize = 200_000;
 
 /// Cuts the record at the beginning of `text` into `cells`. All values in quotes end within its first

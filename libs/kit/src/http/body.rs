@@ -36,7 +36,7 @@ pub enum BodyError {
     /// The peer has stalled, or only trickles.
     #[error(transparent)]
     TooSlow(#[from] TooSlow),
-    /// The budget has no room for the body.
+    /// The budget has no space for the body.
     #[error(transparent)]
     Exhausted(#[from] Exhausted),
     /// The connection broke, or the framing is wrong.
@@ -66,7 +66,7 @@ where
 }
 
 /// As [`read_body`], but it reserves memory for the body through `intake`, and gives up a peer that is too slow. While the budget
-/// has no room, the body stays in the kernel's buffers.
+/// has no space, the body stays in the kernel's buffers.
 ///
 /// # Errors
 /// [`BodyError`].

@@ -82,7 +82,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether the server has answered, and the memory budget had no room for the answer.
+    /// Whether the server has answered, and the memory budget had no space for the answer.
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         let Self::Lost(cause) = self else { return false };

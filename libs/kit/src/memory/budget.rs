@@ -1,6 +1,6 @@
 //! One counter of reserved bytes, and the queues of those who wait for it to fall.
 //!
-//! The size of a reservation decides how far it may fill the budget ([`Class`]). So smaller requests always find room that larger
+//! The size of a reservation decides how far it may fill the budget ([`Class`]). So smaller requests always find space that larger
 //! ones cannot take, and each class has a queue of its own.
 //!
 //! No deadlock can arise among waiters. Together they hold at most 1/8 of the budget, one reservation is at most 5/8, and every
@@ -49,7 +49,7 @@ pub struct Budget(Arc<Shared>);
 #[derive(Clone)]
 pub struct Reservation(Arc<Held>);
 
-/// The budget had no room in time, or too many wait for it. The client should retry.
+/// The budget had no space in time, or too many wait for it. The client should retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the memory for requests in flight is used up")]
 pub struct Exhausted;
@@ -323,7 +323,7 @@ impl Shared {
         Some(id)
     }
 
-    /// Serves each queue in its order, as far as there is room. The largest class comes first, because it has the lowest ceiling.
+    /// Serves each queue in its order, as far as there is space. The largest class comes first, because it has the lowest ceiling.
     fn grant(&self, queues: &mut Queues) {
         for class in [Class::Large, Class::Medium, Class::Small] {
             while let Some(first) = queues.waiters.of(class).front()

@@ -18,7 +18,7 @@ pub struct Intake {
 }
 
 impl Intake {
-    /// For a message that waits for room, and may be refused.
+    /// For a message that waits for space, and may be refused.
     #[must_use]
     pub fn new(reservation: &Reservation, copies: usize) -> Self {
         let base_bytes = reservation.bytes();

@@ -66,7 +66,7 @@ pub fn changes(wanted: &Wanted, live: &Entities, account: &str) -> Vec<(Entity, 
 /// The call that denies the entity everything. `None` if it is locked already, or needs no lock: the grants of Tables contain no
 /// `Deny`.
 ///
-/// If the inline policies leave no room for the lock, it takes the place of the largest one.
+/// If the inline policies leave no space for the lock, it takes the place of the largest one.
 pub fn lock(entity: &Entity, live: &Settings) -> Option<Call> {
     let size_max = match entity.kind {
         Kind::Role if !entity.is_of_service_account() => ROLE_INLINE_SIZE_MAX,

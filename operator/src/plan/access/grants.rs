@@ -72,7 +72,7 @@ pub struct Layout {
     pub held: Grants,
     /// The tables on which the role still has more rights than it should.
     pub excess: BTreeSet<String>,
-    /// The tables for which the role has no room.
+    /// The tables for which the role has no space.
     pub unplaced: BTreeSet<String>,
 }
 
@@ -154,7 +154,7 @@ impl Layout {
         }
     }
 
-    /// Adds each missing grant to the first part with room for it.
+    /// Adds each missing grant to the first part with space for it.
     fn place(&mut self, parts: &mut [Part], wanted: &Grants) {
         for (table, level) in wanted {
             if parts.iter().any(|part| part.grants.get(table) == Some(level)) {

@@ -463,7 +463,7 @@ impl Builder<'_> {
 
 fn too_many_grants(account: &str) -> Health {
     let message = format!(
-        "the role of service account {account} has no room for another table: remove other grants, or give its pods a Role whose \
+        "the role of service account {account} has no space for another table: remove other grants, or give its pods a Role whose \
          policy names the tables by a wildcard"
     );
     Health::Recoverable { available: true, reason: Reason::TooManyGrants, message }

@@ -78,8 +78,8 @@ fn is_tagged(table: &Table, found: &ServiceTable) -> bool {
 /// The change that marks the manifest's `restore` as done. Unlike the status, a tag outlives the object and its namespace.
 pub(super) fn mark(table: &Table, found: &ServiceTable) -> Option<TableChange> {
     let tags = found.tags.as_ref()?;
-    let has_room = tags.len() < TAGS_MAX || tags.contains_key(RESTORE_TAG);
-    let value = tag(table).filter(|_| has_room && !is_tagged(table, found))?;
+    let has_capacity = tags.len() < TAGS_MAX || tags.contains_key(RESTORE_TAG);
+    let value = tag(table).filter(|_| has_capacity && !is_tagged(table, found))?;
     Some(TableChange::Tag {
         arn: found.arn.clone(),
         tags: [(RESTORE_TAG.to_owned(), value)].into(),

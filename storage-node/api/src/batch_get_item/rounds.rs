@@ -1,4 +1,4 @@
-//! Reads a batch in rounds, each of as many keys as the memory budget has room for.
+//! Reads a batch in rounds, each of as many keys as the memory budget has space for.
 //!
 //! A hundred keys may name 100 bytes or 40 MB. Each round reserves for items of the largest size. What it finds tells how large
 //! the whole answer will be, so a batch of large items waits for its memory early, while it holds little.
@@ -42,7 +42,7 @@ impl Rounds {
         self.is_full
     }
 
-    /// Counts a key whose item has this size. `false`: the answer has no room for it.
+    /// Counts a key whose item has this size. `false`: the answer has no space for it.
     pub(super) fn add_item(&mut self, size_bytes: usize) -> bool {
         self.is_full = self.item_bytes + size_bytes > BATCH_GET_SIZE_BYTES_MAX;
         if !self.is_full {

@@ -105,7 +105,7 @@ impl Reclaimer {
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Tells the thread whether the disk is short of room. If it is, nearly every tombstone counts.
+    /// Tells the thread whether the disk is short of space. If it is, nearly every tombstone counts.
     pub(super) fn set_short(&self, is_short: bool) {
         self.shared.state.lock().is_short = is_short;
     }
@@ -160,7 +160,7 @@ impl Shared {
                         tracing::debug!(?keyspace, tombstones, left, "compacted for tombstones");
                     }
                     Err(problem) => {
-                        // This loses nothing. Most likely there is no room for the files that a compaction makes.
+                        // This loses nothing. Most likely there is no space for the files that a compaction makes.
                         trouble.add();
                         tracing::warn!(%problem, ?keyspace, "space of deleted rows cannot be reclaimed now");
                     }
@@ -186,11 +186,11 @@ impl Shared {
         }
         settle(&self.database, &self.keyspaces, &self.writing)?;
         if keyspace.disk_space() <= LEVEL_SIZE_BYTES {
-            // One compaction of everything needs no more room than fjall's own compactions, and leaves no tombstone.
+            // One compaction of everything needs no more space than fjall's own compactions, and leaves no tombstone.
             keyspace.major_compact().map_err(error)?;
             return settle(&self.database, &self.keyspaces, &self.writing);
         }
-        // With no room in any level but the last, every level is worth compacting into the one below.
+        // With no space in any level but the last, every level is worth compacting into the one below.
         let strategy = Arc::new(Leveled::default().with_l0_threshold(0));
         for _ in 0..STEPS_MAX {
             let version = keyspace.tree.current_version().id();

@@ -147,7 +147,7 @@ impl Core {
         self.view.read().tables.iter().map(|tables| tables.level_0_runs()).max().unwrap_or_default()
     }
 
-    /// Adds a batch to the memtable, and waits for a flush if there is no room.
+    /// Adds a batch to the memtable, and waits for a flush if there is no space.
     pub(super) fn write(&self, mut batch: WriteBatch) -> Result<(), EngineError> {
         let mut state = self.state.lock();
         while let Some(refused) = self.insert(&mut state, batch)? {
@@ -157,7 +157,7 @@ impl Core {
         Ok(())
     }
 
-    /// Adds a batch to the memtable, or returns it if there is no room.
+    /// Adds a batch to the memtable, or returns it if there is no space.
     pub(super) fn try_write(&self, batch: WriteBatch) -> Result<Option<WriteBatch>, EngineError> {
         self.insert(&mut self.state.lock(), batch)
     }

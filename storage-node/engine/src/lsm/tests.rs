@@ -386,7 +386,7 @@ fn deletions_that_are_flushed_during_a_reclaim_get_a_reclaim_of_their_own() {
 }
 
 #[test]
-fn a_few_large_rows_give_their_space_back_although_the_disk_has_room() {
+fn a_few_large_rows_give_their_space_back_although_the_disk_has_space() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(directory.path());
     let size_bytes = || engine.files().iter().map(|file| file.size_bytes).sum::<u64>();

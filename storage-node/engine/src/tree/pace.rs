@@ -25,10 +25,10 @@ pub(crate) fn pause(runs: usize, size_bytes: u64, memtable_size_bytes: u64) -> D
     if runs <= FREE_RUNS {
         return Duration::ZERO;
     }
-    let room = u64::try_from(RUNS_MAX.saturating_sub(runs)).unwrap_or_default();
+    let space = u64::try_from(RUNS_MAX.saturating_sub(runs)).unwrap_or_default();
     let all = u64::try_from(RUNS_MAX - FREE_RUNS).unwrap_or(u64::MAX);
     let eighth = memtable_size_bytes.div_ceil(8).max(1);
-    let rate = (RATE_MAX * eighth * room * room / (all * all)).max(RATE_MIN * eighth);
+    let rate = (RATE_MAX * eighth * space * space / (all * all)).max(RATE_MIN * eighth);
     Duration::from_micros(size_bytes.saturating_mul(1_000_000) / rate).min(PAUSE_MAX)
 }
 

@@ -2,13 +2,13 @@
 
 use lsm_tree::{AbstractTree as _, AnyTree, Table};
 
-/// Fewer tombstones than this are not worth a compaction. While the disk has room, this is what a scan passes over within
+/// Fewer tombstones than this are not worth a compaction. While the disk has space, this is what a scan passes over within
 /// milliseconds. While it has not, this is just more than the compactions themselves leave.
 const TOMBSTONES_MIN: u64 = 20_000;
 const TOMBSTONES_MIN_IF_SHORT: u64 = 8;
 
 /// A keyspace is compacted when its ratio of rows to tombstones falls to this. A compaction may rewrite the whole keyspace, so it
-/// should follow a number of deletions in proportion. On a disk that is short of room, fewer are enough.
+/// should follow a number of deletions in proportion. On a disk that is short of space, fewer are enough.
 const ROWS_PER_TOMBSTONE: u64 = 4;
 const ROWS_PER_TOMBSTONE_IF_SHORT: u64 = 1_000;
 
@@ -16,7 +16,7 @@ const ROWS_PER_TOMBSTONE_IF_SHORT: u64 = 1_000;
 pub(crate) const FILE_SIZE_BYTES: u64 = 64 << 20;
 pub(crate) const LEVEL_SIZE_BYTES: u64 = 320 << 20;
 
-/// Whether to compact a keyspace for its tombstones. `is_short` is set while the disk is short of room.
+/// Whether to compact a keyspace for its tombstones. `is_short` is set while the disk is short of space.
 pub(crate) fn is_due(tombstones: u64, rows: u64, is_short: bool) -> bool {
     let (least, share) = if is_short {
         (TOMBSTONES_MIN_IF_SHORT, ROWS_PER_TOMBSTONE_IF_SHORT)
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_room_for_a_compaction_follows_the_sizes_of_the_levels() {
+    fn the_space_for_a_compaction_follows_the_sizes_of_the_levels() {
         let of = |levels: &[u64]| {
             let levels: Vec<u64> = levels.iter().map(|size| size << 20).collect();
             compaction_size_bytes(&levels) >> 20

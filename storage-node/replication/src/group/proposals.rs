@@ -92,8 +92,8 @@ impl<T: Queued> Proposals<T> {
         let fits = |(at, proposal): &(usize, &T)| {
             commands += proposal.commands();
             size_bytes += proposal.size_bytes();
-            let has_room = commands <= ENTRY_COMMANDS_MAX && size_bytes <= ENTRY_SIZE_BYTES_MAX;
-            *at == 0 || may_share && Some(proposal.term()) == term && has_room
+            let has_capacity = commands <= ENTRY_COMMANDS_MAX && size_bytes <= ENTRY_SIZE_BYTES_MAX;
+            *at == 0 || may_share && Some(proposal.term()) == term && has_capacity
         };
         let count = self.waiting.iter().enumerate().take_while(fits).count();
         let entry: Vec<T> = self.waiting.drain(..count).collect();

@@ -92,7 +92,7 @@ impl Segments {
         })
     }
 
-    pub(super) fn has_room(&self, length: u64) -> bool {
+    pub(super) fn has_space(&self, length: u64) -> bool {
         self.current.as_ref().is_some_and(|current| current.offset + length <= current.capacity)
     }
 
@@ -126,7 +126,7 @@ impl Segments {
     }
 
     /// Cuts the current segment to its length and begins the next one. The next one's first batch has the number
-    /// `first_batch`, and at least `room` bytes fit into it.
+    /// `first_batch`, and at least `space` bytes fit into it.
     pub(super) fn rotate(&mut self, first_batch: u64, room: u64) -> io::Result<()> {
         if let Some(current) = self.current.take() {
             // Recovery relies on this: every segment but the last holds batches to its very end.
@@ -138,7 +138,7 @@ impl Segments {
         }
         let last = self.contents.lock().last_key_value().map(|(last, _)| *last);
         let segment = last.map_or(1, |last| last + 1);
-        let capacity = self.segment_size.max(SEGMENT_HEADER_SIZE as u64 + room);
+        let capacity = self.segment_size.max(SEGMENT_HEADER_SIZE as u64 + space);
         let file = self.take_next(segment, capacity)?;
         file.write_at(0, &SegmentHeader { segment, first_batch, salt: self.salt }.encode())?;
         file.sync()?;

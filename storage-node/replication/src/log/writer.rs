@@ -189,9 +189,9 @@ impl Writer {
                 Work::Close => {}
             }
         }
-        let room = round_up_to_sector(self.encoder.len()) as u64;
-        if !self.segments.has_room(room) {
-            self.rotate(room)?;
+        let space = round_up_to_sector(self.encoder.len()) as u64;
+        if !self.segments.has_space(space) {
+            self.rotate(space)?;
         }
         let bytes = self.encoder.finish(self.next_batch, self.segments.salt);
         let bytes_written = bytes.len() as u64;
@@ -221,7 +221,7 @@ impl Writer {
             encoder.add(&record);
         }
         let marks = encoder.finish(self.next_batch, self.segments.salt);
-        self.segments.rotate(self.next_batch, marks.len() as u64 + room)?;
+        self.segments.rotate(self.next_batch, marks.len() as u64 + space)?;
         self.segments.write(marks)?;
         self.next_batch += 1;
         self.sync()?;

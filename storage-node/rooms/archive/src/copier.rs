@@ -406,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn held_items_leave_half_of_the_room_to_clients() {
+    fn held_items_leave_half_of_the_budget_to_clients() {
         let disk = |free_bytes, is_short| DiskStatus {
             size_bytes: 1_000,
             free_bytes,

@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_long_step_waits_for_room_on_the_disk_for_an_hour() {
+    async fn a_long_step_waits_for_space_on_the_disk_for_an_hour() {
         let full = || FileError::Scratch(std::io::ErrorKind::StorageFull.into());
         let (began, mut attempts) = (Instant::now(), 0);
         let step = || {

@@ -64,7 +64,7 @@ pub trait Knowledge {
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Reads the item as it is stored. `None` if there is none.
     fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
-    /// Whether the disks have room for more data.
+    /// Whether the disks have space for more data.
     fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Returns the version of the item's deletion in a global table. `None` if `item` exists, or if there is no tombstone.
     fn tombstone(
@@ -137,7 +137,7 @@ pub enum Why {
     Item,
     /// The update sets a value that no item may have, or the table's key is inaccessible. It refuses a transaction as a whole.
     Invalid,
-    /// A disk is short of room. It refuses a transaction as a whole.
+    /// A disk is short of space. It refuses a transaction as a whole.
     NoRoom,
 }
 
@@ -315,7 +315,7 @@ fn refuse_by_item<'a>(error: ApiError, size: usize) -> Verdict<'a> {
     Verdict::Refused(Refused { why: Why::Item, error: Unconfirmed::new(error), units })
 }
 
-/// Whether a write needs room on the disk. An item that stays as large needs some, too, until a compaction removes the old
+/// Whether a write needs space on the disk. An item that stays as large needs some, too, until a compaction removes the old
 /// one.
 fn adds_data(old: Option<&StoredItem>, mutation: &Mutation<'_>) -> bool {
     let old_size = old.map_or(0, |old| old.size_bytes);

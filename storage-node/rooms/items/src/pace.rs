@@ -34,7 +34,7 @@ impl Items {
         if turn + TIME_LEFT_MIN > deadline {
             return Err(self.throttled_for_disks(table));
         }
-        // Boxed, so that the future of every write does not have room for a timer.
+        // Boxed, so that the future of every write does not have space for a timer.
         Box::pin(sleep_until(turn)).await;
         note_stage(Stage::Replica);
         Ok(())

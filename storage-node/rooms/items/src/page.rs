@@ -215,11 +215,11 @@ impl Items {
             let is_late = deadline.saturating_duration_since(Instant::now()) <= LATE;
             if stopped {
                 // A partition does not say why it stopped. If the page was full, too, the next answer is empty and ends it.
-                let may_have_room = asked.elapsed() >= TIME_SLICE
+                let may_have_capacity = asked.elapsed() >= TIME_SLICE
                     && page.scanned_count > before
                     && query.limit.is_none_or(|limit| page.scanned_count < limit);
                 let Some(last) =
-                    page.last_engine_key.as_ref().filter(|_| may_have_room && !is_late)
+                    page.last_engine_key.as_ref().filter(|_| may_have_capacity && !is_late)
                 else {
                     return Ok(page.stop(source)?);
                 };

@@ -42,7 +42,7 @@ enum Reply {
 }
 
 impl Items {
-    /// Carries out a write in the next round of its item that has room.
+    /// Carries out a write in the next round of its item that has space.
     ///
     /// # Cancel safety
     /// Dropping the future withdraws a write that still waits. One that a round has taken runs to its end.

@@ -41,7 +41,7 @@ const PARTITIONS_IN_ONE_ROW_MAX: usize = 1_024;
 const WARM_PARTITIONS_MAX: u64 = 4_096;
 /// The least weight of a partition that was made for `WarmThroughput`, so that it is spread before its traffic comes.
 const WARM_WEIGHT: u64 = 250;
-/// Groups that differ by less are even. A group that weighs less has room.
+/// Groups that differ by less are even. A group that weighs less has space.
 const GAP_MIN: u64 = 500;
 /// Moving a lighter partition is not worth a new shard.
 const MOVED_WEIGHT_MIN: u64 = 50;

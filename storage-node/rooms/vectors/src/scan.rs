@@ -71,7 +71,7 @@ enum Load {
     Reached(Loaded),
     /// It already has the search's next entries.
     Ahead,
-    /// It has no room, or is far behind.
+    /// It has no space, or is far behind.
     Stopped,
 }
 
@@ -124,7 +124,7 @@ impl Scan {
         self.scan_beyond(covered, self.cache.get(&self.id()), best).map(Slice::Answer)
     }
 
-    /// Scores the entries after `covered` for the rest of the time slice, and loads them into the segment if it has room.
+    /// Scores the entries after `covered` for the rest of the time slice, and loads them into the segment if it has space.
     fn scan_beyond(
         &self,
         mut covered: Loaded,
@@ -161,7 +161,7 @@ impl Scan {
     }
 
     fn new_segment(&self, sample: &[(Bytes, Point)]) -> Option<Arc<Watched>> {
-        if !self.has_room_beyond(0) {
+        if !self.has_capacity_beyond(0) {
             return None;
         }
         let watch = self.engine.watches()?.watch(borrowed(&self.range), WATCH_BYTES_MIN);
@@ -169,10 +169,10 @@ impl Scan {
         Some(self.cache.insert(&self.id(), &self.search.table.row.name, self.route, watched))
     }
 
-    fn has_room_beyond(&self, bytes: usize) -> bool {
-        let has_room = self.cache.allowance(&self.id(), bytes) > bytes;
-        self.cache.metrics.cache_full.inc_by((!has_room).into());
-        has_room
+    fn has_capacity_beyond(&self, bytes: usize) -> bool {
+        let has_capacity = self.cache.allowance(&self.id(), bytes) > bytes;
+        self.cache.metrics.cache_full.inc_by((!has_capacity).into());
+        has_capacity
     }
 
     /// Returns the segment with all writes so far.
@@ -203,7 +203,7 @@ impl Scan {
             if segment.loaded > *covered {
                 return Ok(Load::Ahead);
             }
-            if !self.has_room_beyond(segment.memory_bytes()) {
+            if !self.has_capacity_beyond(segment.memory_bytes()) {
                 break;
             }
             let mut loaded = segment.loaded.clone();

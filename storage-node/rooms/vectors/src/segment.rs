@@ -37,7 +37,7 @@ pub(crate) enum Loaded {
 pub(crate) struct Candidates<'a> {
     /// Each key with the lower bound of its cost, the lowest first.
     pub(crate) listed: Vec<(f64, &'a [u8])>,
-    /// The lowest bound of those for which the list had no room. Infinite if it has all.
+    /// The lowest bound of those for which the list had no space. Infinite if it has all.
     pub(crate) unlisted: f64,
 }
 

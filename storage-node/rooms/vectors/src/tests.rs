@@ -210,7 +210,7 @@ fn what_does_not_fit_in_memory_is_read_from_the_engine() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_an_idle_segment_makes_room_for_another() {
+async fn only_an_idle_segment_makes_space_for_another() {
     let mut replica = Replica::new(Cosine, 500, 100_000);
     assert!(replica.check_recall() < STEP as u64);
     replica.tenant = "b";

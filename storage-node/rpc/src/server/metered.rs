@@ -1,7 +1,7 @@
 //! Counts a call of another node against the memory budget of the RPC port (ADR 0037).
 //!
 //! No call waits here. Its unread bytes would fill the window of the connection, and stop the calls that have their memory. A call
-//! without room is refused, and its sender retries with backoff.
+//! without space is refused, and its sender retries with backoff.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

@@ -79,7 +79,7 @@ impl Knowledge for Leader {
     }
 
     fn check_space(&self, _: &LedPartition) -> Result<(), ApiError> {
-        self.ask("room")
+        self.ask("space")
     }
 
     fn tombstone(
@@ -179,7 +179,7 @@ fn check(
 
 #[test]
 fn a_write_is_refused_at_the_first_obstacle() {
-    let all = ["lock", "capacity", "backlog", "item", "room", "index"];
+    let all = ["lock", "capacity", "backlog", "item", "space", "index"];
     let throttled = "Throttled: ThrottlingException, 0 units";
     let other = Attempt { record: 9, ..ATTEMPT };
     let conflict = "Locked: TransactionConflictException, 0 units";
@@ -187,7 +187,7 @@ fn a_write_is_refused_at_the_first_obstacle() {
     check(Asker::Client, &put(), Leader::refusing("capacity"), &all[..2], throttled);
     check(Asker::Client, &put(), Leader::refusing("backlog"), &all[..3], throttled);
     let disk_space_error = "NoRoom: ThrottlingException, 0 units";
-    check(Asker::Client, &put(), Leader::refusing("room"), &all[..5], disk_space_error);
+    check(Asker::Client, &put(), Leader::refusing("space"), &all[..5], disk_space_error);
     check(Asker::Client, &put(), Leader::refusing("index"), &all, throttled);
     check(Asker::Client, &put(), Leader::with(None), &all, "log Insert by Client, 1 + 1 units");
 }
@@ -210,7 +210,7 @@ fn a_write_that_changes_nothing_is_answered_and_paid() {
 }
 
 #[test]
-fn a_deletion_needs_no_room() {
+fn a_deletion_needs_no_space() {
     let asked = ["lock", "capacity", "backlog", "item", "index"];
     let removed = "log Remove by Client, 1 + 1 units";
     check(Asker::Client, &delete(), Leader::with(Some(indexed())), &asked, removed);
@@ -218,7 +218,7 @@ fn a_deletion_needs_no_room() {
 
 #[test]
 fn an_action_of_a_transaction_locks_and_logs_nothing_yet() {
-    let all = ["lock", "capacity", "backlog", "item", "room", "index"];
+    let all = ["lock", "capacity", "backlog", "item", "space", "index"];
     check(ACTION, &put(), Leader::with(None), &all, "lock, 1 + 1 units");
     let older = Attempt { term: 1, ..ATTEMPT };
     check(ACTION, &put(), Leader::locked_by(older), &all, "lock, 1 + 1 units");

@@ -60,7 +60,7 @@ pub struct Observed {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ObservedNode {
     /// Whether its disk has space for more.
-    pub(crate) has_room: bool,
+    pub(crate) has_capacity: bool,
     /// Bytes of its disk that are free beyond the reserve, and bytes in use for each of its replicas. Zero if it has no disk.
     pub(crate) spare_bytes: u64,
     pub(crate) replica_bytes: u64,
@@ -95,7 +95,7 @@ impl Observed {
     /// Returns the best case: all nodes but the `lost` ones are ready, and every group has the
     /// catalog's voters. If even that yields no assignment, the caller need not poll the nodes.
     pub fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
-        let node = ObservedNode { has_room: true, ..ObservedNode::default() };
+        let node = ObservedNode { has_capacity: true, ..ObservedNode::default() };
         let ready = state.nodes.keys().filter(|id| !lost.contains(id));
         let voters = |row: &GroupRow| (row.group_id, row.voters.iter().copied().collect());
         Self {
@@ -279,7 +279,7 @@ impl<'a> Map<'a> {
             let serves = |node: &NodeId| {
                 self.stays(*node)
                     && !has(&self.seen.stalled, node)
-                    && self.seen.nodes.get(node).is_some_and(|seen| seen.has_room)
+                    && self.seen.nodes.get(node).is_some_and(|seen| seen.has_space)
             };
             let reason = "a full node needs the space of its paused replica";
             voters.iter().all(serves).then_some(Assignment {
@@ -458,10 +458,10 @@ impl<'a> Map<'a> {
         let needed =
             voters.map(|voter| voter.replica_bytes).min().unwrap_or(0).saturating_mul(arriving);
         let is_rebuilt = row.voters.iter().any(|voter| self.seen.lost.contains(voter));
-        let has_room = |seen: &ObservedNode| {
-            seen.has_room && ((!is_rebuilt && arriving == 1) || seen.spare_bytes >= needed)
+        let has_space = |seen: &ObservedNode| {
+            seen.has_space && ((!is_rebuilt && arriving == 1) || seen.spare_bytes >= needed)
         };
-        let is_free = |seen: &ObservedNode| has_room(seen) && !holds(seen);
+        let is_free = |seen: &ObservedNode| has_space(seen) && !holds(seen);
         !row.voters.contains(&node) && self.seen.nodes.get(&node).is_some_and(is_free)
     }
 

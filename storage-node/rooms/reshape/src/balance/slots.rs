@@ -79,12 +79,12 @@ impl<'a> Slots<'a> {
                 Shape::Merge => Some(row.group_id),
             },
         );
-        let has_room = match target {
+        let has_capacity = match target {
             Some(target) => self.may_copy(source) && self.may_copy(target),
             None if self.is_parallel() => !self.splitting.contains(&source),
             None => self.tables.len() < SERIAL_RESHAPES_MAX,
         };
-        let is_taken = has_room && self.is_free(part.table, row);
+        let is_taken = has_capacity && self.is_free(part.table, row);
         self.partitions.insert(row.partition_id);
         if is_taken {
             self.occupy(part.table, source, target);
@@ -121,9 +121,9 @@ impl<'a> Slots<'a> {
 
     /// Whether `group` may become the source or the target of another copy.
     pub(super) fn may_copy(&self, group: GroupId) -> bool {
-        let has_room = |node| self.copies.get(node) < Some(&COPIES_PER_NODE);
+        let has_capacity = |node| self.copies.get(node) < Some(&COPIES_PER_NODE);
         match self.is_parallel() {
-            true => !self.copying.contains(&group) && self.voters(group).iter().all(has_room),
+            true => !self.copying.contains(&group) && self.voters(group).iter().all(has_capacity),
             false => !self.is_copying(),
         }
     }

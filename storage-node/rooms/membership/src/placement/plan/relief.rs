@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_may_make_room_for_another_one() {
+    fn a_piece_may_make_space_for_another_one() {
         let chain = [(1, 2), (2, 3)];
         check(&[3, 2, 1], &chain, 1, None);
         check(&[3, 2, 1], &chain, 2, Some((1, 2)));

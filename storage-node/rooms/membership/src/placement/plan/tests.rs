@@ -248,7 +248,7 @@ fn a_node_takes_replicas_only_if_it_can() {
     let moved = |next: Option<Assignment>| next.map(|next| (next.group_id, next.voters));
     assert_eq!(moved(five(|_| ())), Some(assigned(1, [5, 2, 3])));
     assert_eq!(five(|seen| drop(seen.nodes.remove(&NodeId(5)))), None, "it is not ready");
-    assert_eq!(five(|seen| seen.nodes.get_mut(&NodeId(5)).unwrap().has_room = false), None);
+    assert_eq!(five(|seen| seen.nodes.get_mut(&NodeId(5)).unwrap().has_space = false), None);
     // It still removes an earlier replica of group 1.
     let remains =
         |seen: &mut Observed| seen.nodes.get_mut(&NodeId(5)).unwrap().holds.extend([GroupId(1)]);
@@ -342,7 +342,7 @@ fn a_node_has_left_when_no_group_needs_it_and_it_has_removed_its_replicas() {
 }
 
 #[test]
-fn the_copies_of_a_lost_node_are_rebuilt_where_there_is_room() {
+fn the_copies_of_a_lost_node_are_rebuilt_where_there_is_space() {
     let rebuilt = |spare_bytes: u64| {
         let next = five(|seen| {
             seen.nodes.remove(&NodeId(1));
@@ -424,7 +424,7 @@ fn a_replica_that_its_full_node_gives_up_leaves_and_returns_when_there_is_space(
     let (group, full) = (GroupId(1), NodeId(3));
     let next = |nodes: &Nodes, change: &dyn Fn(&mut Observed)| {
         let mut seen = Observed::at_best(&nodes.state, BTreeSet::new());
-        seen.nodes.get_mut(&full).unwrap().has_room = false;
+        seen.nodes.get_mut(&full).unwrap().has_space = false;
         seen.given_up.insert((group, full));
         change(&mut seen);
         next_assignment(&nodes.state, &seen)
