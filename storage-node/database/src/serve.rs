@@ -136,7 +136,7 @@ impl Database {
             DataRequest::Search(ask) => {
                 self.vectors.search_for_router(ask).await.map(DataAnswer::Searched)
             }
-            DataRequest::Carry(ask) => self.global.carry_for_leader(ask).await,
+            DataRequest::Carry(ask) => self.global.serve_as_delegate(ask).await,
             DataRequest::DataKey(id) => self.encryption.key_for_peer(id).map(DataAnswer::DataKey),
             DataRequest::Figures(ask) => Box::pin(self.figures_for_peer(ask)).await,
             DataRequest::ScalingUpdate(id) => {

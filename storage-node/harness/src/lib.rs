@@ -13,8 +13,8 @@
 
 pub mod churn;
 mod clones;
-mod lines;
 mod machines;
+mod networks;
 mod places;
 mod reshapes;
 mod rollbacks;
@@ -43,8 +43,8 @@ use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use stator_volume::identity::volume::{Founding, FoundingNode};
 use tokio::time::{Instant, sleep};
 
-pub use self::lines::Line;
 use self::machines::Site;
+pub use self::networks::Network;
 pub use self::places::{Deployment, EmptyProcess};
 pub use self::rollbacks::Guarding;
 pub use self::simulation::{assert_repeats, simulate};

@@ -19,12 +19,12 @@ use tempfile::TempDir;
 use super::machines::{Machine, end};
 use super::rollbacks::Snapshot;
 use super::wires::Listener;
-use super::{Line, TestNodes};
+use super::{Network, TestNodes};
 
 /// The address of a machine, and the flags of its process.
 #[derive(Clone, Debug)]
 pub struct Deployment {
-    /// Names the machine's line and clock.
+    /// Names the machine's network and clock.
     pub machine: String,
     pub address: String,
     /// Whether `--address` names the address.
@@ -79,8 +79,8 @@ impl TestNodes {
         self.site.places.lock().insert(name.to_owned(), place);
     }
 
-    pub fn set_line(&self, machine: &str, line: Line) {
-        self.wires.lines.set(machine, line);
+    pub fn set_network(&self, machine: &str, network: Network) {
+        self.wires.networks.set(machine, network);
     }
 
     /// Sets the clock of a machine so far ahead of the real time.

@@ -18,7 +18,7 @@ use stator_volume::identity::bootstrap::{applicant_in, lineage_question_in};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::lines::Lines;
+use super::networks::Networks;
 use super::simulation::record;
 
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(super) struct Wires {
     pub(super) serving: Mutex<BTreeMap<NodeId, Arc<Database>>>,
     /// By address, if the nodes have addresses.
     pub(super) listeners: Mutex<BTreeMap<String, Listener>>,
-    pub(super) lines: Lines,
+    pub(super) networks: Networks,
     pub(super) raft_calls: AtomicU64,
     cut_off: Mutex<BTreeSet<NodeId>>,
     /// Calls that get no answer: from, to.
@@ -126,7 +126,7 @@ async fn deliver(
 }
 
 impl Wires {
-    /// Carries a call over the lines to the process at `address`, and its answer back. A machine without a process is silent.
+    /// Carries a call over the networks to the process at `address`, and its answer back. A machine without a process is silent.
     async fn call_address(
         &self,
         machine: &str,
@@ -135,9 +135,9 @@ impl Wires {
     ) -> Result<Bytes, RpcError> {
         let listening = || self.listeners.lock().get(address).cloned();
         let Some(Listener { machine: far, .. }) = listening() else { return pending().await };
-        self.lines.carry(machine, &far, call.2.len()).await;
-        let is_dropped =
-            self.lines.of(machine).drops_outgoing_calls || self.lines.of(&far).drops_incoming_calls;
+        self.networks.carry(machine, &far, call.2.len()).await;
+        let is_dropped = self.networks.of(machine).drops_outgoing_calls
+            || self.networks.of(&far).drops_incoming_calls;
         let Some(Listener { bootstrap, database, .. }) = listening().filter(|_| !is_dropped) else {
             return pending().await;
         };
@@ -146,8 +146,8 @@ impl Wires {
             (None, Service::Bootstrap) => Ok(bootstrap.answer(&call.2)),
             (None, _) => Err(RpcError::Refused("this node is not part of a cluster".to_owned())),
         };
-        self.lines.carry(&far, machine, answer.as_ref().map_or(0, Bytes::len)).await;
-        if self.lines.of(machine).drops_incoming_answers { pending().await } else { answer }
+        self.networks.carry(&far, machine, answer.as_ref().map_or(0, Bytes::len)).await;
+        if self.networks.of(machine).drops_incoming_answers { pending().await } else { answer }
     }
 }
 

@@ -23,7 +23,7 @@ use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource as _;
 use tokio::time::{Instant, sleep};
 
-use stator_harness::{GROUPS, Guarding, Line, Surroundings, TestNodes, write};
+use stator_harness::{GROUPS, Guarding, Network, Surroundings, TestNodes, write};
 
 const NAMES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const SECOND: Duration = Duration::from_secs(1);
@@ -73,8 +73,8 @@ impl World {
         choices[usize::try_from(self.nodes.random.below(choices.len() as u64)).unwrap()]
     }
 
-    fn set_lines(&self, line: Line) {
-        NAMES.iter().for_each(|name| self.nodes.set_line(name, line));
+    fn set_networks(&self, network: Network) {
+        NAMES.iter().for_each(|name| self.nodes.set_network(name, network));
     }
 
     fn set_clocks(&self, ahead_millis: i64) {

@@ -31,7 +31,7 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 
 /// A page whose items a delegate keeps.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Carried {
+pub(super) struct Delegated {
     node: NodeId,
     id: u128,
     pub(super) items: usize,
@@ -95,12 +95,16 @@ impl GlobalTables {
         let Ok(DataAnswer::Carried(CarriedPage { answer, items, size_bytes })) = answered else {
             return None;
         };
-        let carried = (items > 0).then_some(Carried { node, id, items, size_bytes });
-        Some(Answer { carried, ..Answer::decode(&answer)? })
+        let delegated = (items > 0).then_some(Delegated { node, id, items, size_bytes });
+        Some(Answer { delegated, ..Answer::decode(&answer)? })
     }
 
     /// Has the delegate write its page into `table`. Returns whether it has written all items.
-    pub(super) async fn apply_on(&self, Carried { node, id, .. }: Carried, table: &Table) -> bool {
+    pub(super) async fn apply_on(
+        &self,
+        Delegated { node, id, .. }: Delegated,
+        table: &Table,
+    ) -> bool {
         let request =
             DataRequest::Carry(CarryAsk::Apply(id, table.row.name.clone(), table.storage_id()));
         matches!(
@@ -111,10 +115,10 @@ impl GlobalTables {
 
     /// Fetches or writes a page, as its delegate.
     #[boxed]
-    pub async fn carry_for_leader(&self, ask: CarryAsk) -> Result<DataAnswer, Refusal> {
+    pub async fn serve_as_delegate(&self, ask: CarryAsk) -> Result<DataAnswer, Refusal> {
         let answer = match ask {
             CarryAsk::Fetch(id, call) => {
-                self.fetch_and_keep(id, call).await.map(DataAnswer::Carried)
+                self.fetch_and_keep(id, call).await.map(DataAnswer::Delegated)
             }
             CarryAsk::Apply(id, name, storage_id) => {
                 let table = self

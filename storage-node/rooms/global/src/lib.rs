@@ -54,11 +54,11 @@
 
 mod adopt;
 mod apply;
+mod bandwidth;
 mod compare;
 mod delegate;
 mod incarnation;
 mod leave;
-mod line;
 mod link;
 mod log;
 mod maintain;

@@ -22,8 +22,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adopt::{Verdict, admit, judge, must_rejoin, note_missing, note_state, still_copying};
 use super::apply::Origin;
-use super::delegate::{Carried, Flow};
-use super::line::Line;
+use super::bandwidth::Bandwidth;
+use super::delegate::{Delegated, Flow};
 use super::plan::GlobalCommand;
 use super::protocol::{Answer, Ask, Problem, ReplicaState, Reply, Request};
 use super::report::LinkHealth;
@@ -55,7 +55,7 @@ pub(super) struct Link {
     pub(super) receipt: Mutex<Option<ReceiptRow>>,
     /// When the link last asked for a receipt.
     asked_for_receipt: Mutex<Instant>,
-    line: Mutex<Line>,
+    bandwidth: Mutex<Bandwidth>,
     flow: Mutex<Flow>,
     /// Wakes [`Self::maintain`] after progress that should be saved at once.
     pub(super) advanced: Notify,
@@ -87,7 +87,7 @@ impl Link {
             caught_up_millis: Mutex::default(),
             receipt: Mutex::default(),
             asked_for_receipt: Mutex::new(Instant::now()),
-            line: Mutex::default(),
+            bandwidth: Mutex::default(),
             flow: Mutex::default(),
             advanced: Notify::new(),
         }
@@ -268,7 +268,7 @@ impl Link {
         let mut answer = self.fetch(other, cursors, false).await?;
         loop {
             self.flow.lock().note(answer.size_bytes());
-            let Answer { clock_millis, waited_millis, reply, items, carried, .. } = answer;
+            let Answer { clock_millis, waited_millis, reply, items, delegated, .. } = answer;
             let read_after = asked + Duration::from_millis(waited_millis).min(asked.elapsed());
             let (cursors, is_complete) = match reply {
                 Reply::Changes { cursors, is_complete } => (cursors, is_complete),
@@ -283,7 +283,7 @@ impl Link {
                 }
                 reply => return Err(self.refused(reply)),
             };
-            let has_backlog = !is_complete && (!items.is_empty() || carried.is_some());
+            let has_backlog = !is_complete && (!items.is_empty() || delegated.is_some());
             let next = async {
                 if !has_backlog {
                     sleep_until(asked + FETCH_EVERY).await;
@@ -292,8 +292,8 @@ impl Link {
                 self.fetch(other, cursors.clone(), is_complete).await
             };
             let applied = async {
-                match carried {
-                    Some(page) => self.receive_carried(page, other).await?,
+                match delegated {
+                    Some(page) => self.receive_delegated(page, other).await?,
                     None => self.receive(items, Origin::Log).await?,
                 }
                 self.progress.lock().cursors.clone_from(&cursors);
@@ -328,7 +328,7 @@ impl Link {
         // Until the link has caught up, it asks for this Region's own writes too: the cluster may have just started from a
         // snapshot.
         let echoes = !waits && self.caught_up_millis.lock().is_none();
-        let size_bytes_max = Some(self.line.lock().page_bytes());
+        let size_bytes_max = Some(self.bandwidth.lock().page_bytes());
         let wants_receipt = self.asked_for_receipt.lock().elapsed() >= RECEIPT_EVERY;
         if wants_receipt {
             *self.asked_for_receipt.lock() = Instant::now();
@@ -353,7 +353,11 @@ impl Link {
     }
 
     /// As [`Self::receive`], for a page on a delegate. If that fails, the next session fetches the page again.
-    async fn receive_carried(&self, page: Carried, other: &ReplicaState) -> Result<(), Interrupt> {
+    async fn receive_delegated(
+        &self,
+        page: Delegated,
+        other: &ReplicaState,
+    ) -> Result<(), Interrupt> {
         let applying = async {
             if self.room.apply_on(page, &self.table).await {
                 return Ok(());
@@ -398,10 +402,12 @@ impl Link {
         let has_items = matches!(ask, Ask::Changes { .. } | Ask::Compare { .. });
         let request =
             Request { table: self.table.row.name.clone(), incarnation, state_digest, ask };
-        let (within, sent) = (self.line.lock().timeout(has_items), Instant::now());
+        let (within, sent) = (self.bandwidth.lock().timeout(has_items), Instant::now());
         let answer = self.call(&request, within).await;
         if has_items {
-            self.line.lock().note(answer.as_ref().ok().map(Answer::size_bytes), sent.elapsed());
+            self.bandwidth
+                .lock()
+                .note(answer.as_ref().ok().map(Answer::size_bytes), sent.elapsed());
         }
         let mut answer = answer?;
         self.note(LinkHealth::answered);

@@ -20,7 +20,7 @@ use super::{GlobalTables, settings, soon};
 /// After this time a request begins no further page.
 const WORK_TIME: Duration = Duration::from_secs(2);
 const STATE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A page crosses the slowest supported line in a sixth of this time.
+/// A page crosses the slowest supported network in a sixth of this time.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl GlobalTables {

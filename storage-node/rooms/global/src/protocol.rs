@@ -124,7 +124,7 @@ pub struct Answer {
     pub items: Vec<VersionedItem>,
     /// Set instead of `items` if another node of this cluster has fetched the answer. That node holds the items.
     #[serde(skip)]
-    pub(super) carried: Option<super::delegate::Carried>,
+    pub(super) delegated: Option<super::delegate::Delegated>,
 }
 
 /// The outcome of a [`Request`].
@@ -272,7 +272,7 @@ impl Answer {
         let size = |item: &VersionedItem| {
             item.attributes.as_ref().map_or(0, Bytes::len) + item.position.len()
         };
-        self.carried.map_or_else(|| self.items.iter().map(size).sum(), |page| page.size_bytes)
+        self.delegated.map_or_else(|| self.items.iter().map(size).sum(), |page| page.size_bytes)
     }
 
     /// Returns the bytes that the transport carries: the head as JSON, then the items, both in postcard.

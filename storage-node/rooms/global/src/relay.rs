@@ -14,7 +14,7 @@ use stator_kit::task::boxed;
 use stator_replication::NodeId;
 use tokio::time::Instant;
 
-use super::line::TIMEOUT_MAX;
+use super::bandwidth::TIMEOUT_MAX;
 use super::{GlobalTables, RegionError};
 
 impl GlobalTables {

@@ -25,7 +25,7 @@ impl GlobalTables {
     #[boxed]
     pub async fn answer_region(&self, caller: &str, request: &[u8]) -> Bytes {
         let mut answer = Answer {
-            carried: None,
+            delegated: None,
             clock_millis: self.cluster.now_millis(),
             waited_millis: 0,
             receipt: None,

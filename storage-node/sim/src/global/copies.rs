@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::returns::{await_collected, holds_only_without};
 use super::world::{NAMES, SECOND, TABLE, World, holds_soon};
-use stator_harness::{Line, simulate};
+use stator_harness::{Network, simulate};
 
 /// Two Regions, of which the first has a table with an item.
 async fn with_item(level: FormatLevel, seed: u64) -> Arc<World> {
@@ -52,7 +52,7 @@ fn a_replica_that_cannot_copy_stays_creating_and_takes_no_update() {
 fn an_empty_table_that_joins_is_creating_until_it_has_all_items_also_if_its_source_is_removed() {
     simulate(async {
         let world = with_item(FormatLevel::NEWEST, 2).await;
-        *world.line.lock() = Line::new(1_000, None);
+        *world.network.lock() = Network::new(1_000, None);
         world.region(1).create_table(TABLE).await;
         for at in world.all() {
             world.join(at, false).await;
@@ -201,7 +201,7 @@ fn two_regions_add_the_same_third_one_at_once() {
             world.await_described(at, "/Replicas/0/ReplicaStatus", json!("ACTIVE")).await;
             world.await_described(at, "/TableStatus", json!("ACTIVE")).await;
         }
-        *world.line.lock() = Line::new(600, None);
+        *world.network.lock() = Network::new(600, None);
         let (one, other) = tokio::join!(
             world.update_replica(0, "Create", 2),
             world.update_replica(1, "Create", 2)

@@ -90,7 +90,7 @@ impl History {
         }
     }
 
-    async fn cut_lines(&self) {
+    async fn cut_networks(&self) {
         while Instant::now() < self.until {
             self.pause(4_000).await;
             match self.below(2) {
@@ -183,7 +183,7 @@ fn run(seed: u64, seconds: u32) -> Result<BTreeMap<String, String>, String> {
         tokio::join!(
             join_all(world.all().map(|at| history.client(at))),
             join_all(world.all().map(|at| history.disturb(at, at == victim))),
-            history.cut_lines()
+            history.cut_networks()
         );
         let items = RefCell::new(Vec::new());
         let converges = holds_soon(async || {

@@ -9,14 +9,14 @@ use tokio::time::sleep;
 
 use super::returns::holds_only_without;
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World, holds_soon};
-use stator_harness::{Line, simulate};
+use stator_harness::{Network, simulate};
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn a_replica_that_is_deleted_under_writes_on_a_slow_line_hands_all_of_them_over() {
+fn a_replica_that_is_deleted_under_writes_on_a_slow_network_hands_all_of_them_over() {
     holds_only_without(Fault::NothingDrained, async || {
         let world = World::with_table(1, &[0, 0]).await;
-        *world.line.lock() = Line::new(600, Some(2));
+        *world.network.lock() = Network::new(600, Some(2));
         let writer = async {
             let mut count = 0;
             while world.put_until(1, &count.to_string(), PAST_SECONDS).await.is_ok() {

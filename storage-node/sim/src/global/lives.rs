@@ -15,7 +15,7 @@ use stator_kit::testing::assert_caught;
 use tokio::time::sleep;
 
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World};
-use stator_harness::{Line, TestNodes, simulate, write};
+use stator_harness::{Network, TestNodes, simulate, write};
 
 type Outcome = Result<(), String>;
 
@@ -87,9 +87,10 @@ impl History {
         self.next_key += 1;
     }
 
-    /// Changes the lines, and lets the clock of a Region be wrong for some seconds.
+    /// Changes the networks, and lets the clock of a Region be wrong for some seconds.
     async fn disturb(&mut self) {
-        *self.world.line.lock() = Line::new(self.draw(&[50, 50, 500]), self.draw(&[None, Some(2)]));
+        *self.world.network.lock() =
+            Network::new(self.draw(&[50, 50, 500]), self.draw(&[None, Some(2)]));
         let (at, other) = (self.draw(&[0, 1, 2]), self.draw(&[0, 1, 2]));
         match self.draw(&[0, 1, 2, 3, 4]) {
             0 => self.world.isolate(at),
@@ -214,7 +215,7 @@ impl History {
 
     async fn converge(&self) -> Outcome {
         self.world.heal();
-        *self.world.line.lock() = Line::new(50, None);
+        *self.world.network.lock() = Network::new(50, None);
         for _ in 0..12 {
             self.repair().await;
             sleep(8 * SECOND).await;

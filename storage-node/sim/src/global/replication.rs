@@ -168,7 +168,7 @@ fn a_deleted_replica_leaves_its_last_writes_and_only_its_creator_deletes_it() {
     });
 }
 
-/// The asking Region checks first, but it cannot while the line is cut. So only the replica's own check is left.
+/// The asking Region checks first, but it cannot while the network is cut. So only the replica's own check is left.
 #[test]
 fn a_replica_refuses_a_deletion_if_it_is_protected_or_has_another_creator() {
     simulate(async {

@@ -1,4 +1,4 @@
-//! Regions of three simulated nodes each, and the lines between them.
+//! Regions of three simulated nodes each, and the networks between them.
 
 mod clients;
 
@@ -42,20 +42,20 @@ pub(crate) struct World {
     /// The nodes, by Region, that reach no other Region.
     pub(super) walled_in: Mutex<BTreeSet<(usize, NodeId)>>,
     /// The round trip and the bandwidth between any two Regions.
-    pub(super) line: Mutex<stator_harness::Line>,
+    pub(super) network: Mutex<stator_harness::Network>,
     /// The items in all answers so far, by source.
     pub(super) sent: Mutex<[usize; 3]>,
     /// The nodes, by Region, that have fetched items.
     pub(super) fetchers: Mutex<BTreeSet<(usize, NodeId)>>,
 }
 
-struct Line {
+struct RegionLink {
     world: Weak<World>,
     caller: usize,
     node: NodeId,
 }
 
-impl RegionTransport for Line {
+impl RegionTransport for RegionLink {
     fn call<'a>(
         &'a self,
         region: &'a str,
@@ -70,7 +70,7 @@ impl RegionTransport for Line {
                 (!is_cut && !world.walled_in.lock().contains(&(self.caller, self.node)))
                     .then_some(())
             };
-            let stator_harness::Line { round_trip, megabits, .. } = *world.line.lock();
+            let stator_harness::Network { round_trip, megabits, .. } = *world.network.lock();
             sleep(round_trip / 2).await;
             is_open()?;
             let answer =
@@ -130,7 +130,7 @@ impl World {
             regions,
             cuts: Mutex::default(),
             walled_in: Mutex::default(),
-            line: Mutex::new(stator_harness::Line::new(50, None)),
+            network: Mutex::new(stator_harness::Network::new(50, None)),
             sent: Mutex::default(),
             fetchers: Mutex::default(),
         });
@@ -170,7 +170,7 @@ impl World {
     /// Lets `nodes` call other Regions as the Region `caller`.
     pub(super) fn connect(self: &Arc<Self>, caller: usize, nodes: &TestNodes) {
         for node in nodes.running() {
-            node.global.connect(Arc::new(Line {
+            node.global.connect(Arc::new(RegionLink {
                 world: Arc::downgrade(self),
                 caller,
                 node: node.cluster.node_id(),

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::clocks::{MINUTE_MILLIS, YEAR_MILLIS};
 use super::{NAMES, Outcome, SECOND, World, seeds};
 use crate::backups::moments::switch_recovery_on;
-use stator_harness::{EmptyProcess, Line, simulate};
+use stator_harness::{EmptyProcess, Network, simulate};
 
 /// The administrator needs this long to react, and as long again after each step.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -57,8 +57,8 @@ struct Administrator {
     world: World,
     empty: Vec<EmptyProcess>,
     stray: Option<Arc<Database>>,
-    /// The line that the machines have when nothing is wrong with it.
-    line: Line,
+    /// The network that the machines have when nothing is wrong with it.
+    network: Network,
     /// What has happened, for the message of a failure.
     diary: Vec<String>,
 }
@@ -69,10 +69,10 @@ impl Administrator {
         switch_recovery_on(&world.nodes, "orders").await;
         world.put_expiring("session", SECOND * 86_400).await;
         world.acknowledged.borrow_mut().insert("session".to_owned());
-        let line = Line::new(world.draw(&[0, 0, 100, 500]), world.draw(&[None, Some(2)]));
-        world.set_lines(line);
+        let network = Network::new(world.draw(&[0, 0, 100, 500]), world.draw(&[None, Some(2)]));
+        world.set_networks(network);
         stator_backup_files::testing::delay_calls(Duration::from_millis(world.draw(&[0, 300])));
-        Self { world, empty: Vec::new(), stray: None, line, diary: vec![format!("{line:?}")] }
+        Self { world, empty: Vec::new(), stray: None, network, diary: vec![format!("{network:?}")] }
     }
 
     async fn suffer(&mut self, mishap: Mishap) {
@@ -126,7 +126,7 @@ impl Administrator {
                 world.set_clocks(0);
             }
             Mishap::NoWayOut => {
-                world.nodes.set_line(one, Line { drops_outgoing_calls: true, ..self.line })
+                world.nodes.set_network(one, Network { drops_outgoing_calls: true, ..self.network })
             }
         }
     }
@@ -212,7 +212,7 @@ impl Administrator {
                 }
             }
             Action::SynchronizeClocks | Action::TrustClock => self.world.set_clocks(0),
-            Action::RepairNetwork => self.world.set_lines(self.line),
+            Action::RepairNetwork => self.world.set_networks(self.network),
             _ => return,
         }
         self.diary.push(format!("{:?} {said}", finding.action));

@@ -12,7 +12,7 @@ use stator_reshape::plan::Shape;
 use tokio::time::sleep;
 
 use super::{NAMES, Outcome, SECOND, World, seeds};
-use stator_harness::{Line, assert_repeats, simulate};
+use stator_harness::{Network, assert_repeats, simulate};
 
 /// After the last change of the world, requests succeed again within this time (docs/explanation/guarantees.md).
 pub(super) const SERVES_AFTER: Duration = Duration::from_secs(30);
@@ -37,13 +37,13 @@ impl World {
             .simulate_delay(Duration::from_millis(millis));
     }
 
-    fn draw_line(&self) -> Line {
+    fn draw_network(&self) -> Network {
         let fault = self.draw(&[0, 0, 0, 1, 2, 3]);
-        Line {
+        Network {
             drops_incoming_calls: fault == 1,
             drops_outgoing_calls: fault == 2,
             drops_incoming_answers: fault == 3,
-            ..Line::new(
+            ..Network::new(
                 self.draw(&[0, 200, 600, 1_000]),
                 self.draw(&[None, Some(20), Some(2), Some(1)]),
             )
@@ -57,35 +57,35 @@ async fn history(seed: u64) -> Outcome {
     let majority: Vec<&str> = NAMES.into_iter().filter(|name| *name != victim).collect();
     let megabytes = world.draw(&[0, 2, 4]);
     world.leave_behind(victim, megabytes).await;
-    world.nodes.set_line(victim, Line::new(0, Some(1)));
+    world.nodes.set_network(victim, Network::new(0, Some(1)));
     world.start_node(victim).await;
     for _ in 0..world.draw(&[0, 2, 4]) {
-        NAMES.iter().for_each(|name| world.nodes.set_line(name, world.draw_line()));
+        NAMES.iter().for_each(|name| world.nodes.set_network(name, world.draw_network()));
         drop(world.put(&*world.nodes.any_node().await, 100).await);
         sleep(SECOND * world.draw(&[1, 3, 7])).await;
     }
 
     let supported =
-        Line::new(world.draw(&[0, 0, 130, 500]), world.draw(&[None, Some(20), Some(2)]));
-    let (line, disk_millis) = (world.draw_line(), world.draw(&[0, 0, 300]));
-    world.set_lines(supported);
-    world.nodes.set_line(victim, line);
+        Network::new(world.draw(&[0, 0, 130, 500]), world.draw(&[None, Some(20), Some(2)]));
+    let (network, disk_millis) = (world.draw_network(), world.draw(&[0, 0, 300]));
+    world.set_networks(supported);
+    world.nodes.set_network(victim, network);
     world.set_disk(victim, disk_millis);
     sleep(SERVES_AFTER).await;
     let checked = async {
         world.serves(&majority).await?;
-        if line.is_connected() {
+        if network.is_connected() {
             // At one megabit, a megabyte takes eight seconds.
             world.catches_up(majority[0], SECOND * (60 + 16 * megabytes)).await?;
         }
-        world.set_lines(Line::default());
+        world.set_networks(Network::default());
         sleep(SECOND * 5).await;
         world.is_whole().await
     };
     let outcome = checked.await;
     world.nodes.stop().await;
     outcome.map_err(|problem| {
-        format!("{problem}; the majority has {supported:?}, and {victim} {line:?}")
+        format!("{problem}; the majority has {supported:?}, and {victim} {network:?}")
     })
 }
 
@@ -102,11 +102,12 @@ fn a_connected_majority_serves_in_every_world() {
 fn a_deaf_leader_is_replaced_on_the_slowest_network() {
     simulate(async {
         let world = World::begin(1).await;
-        world.set_lines(Line::new(500, None));
+        world.set_networks(Network::new(500, None));
         sleep(SECOND * 10).await;
-        world
-            .nodes
-            .set_line(NAMES[2], Line { drops_incoming_answers: true, ..Line::new(200, None) });
+        world.nodes.set_network(
+            NAMES[2],
+            Network { drops_incoming_answers: true, ..Network::new(200, None) },
+        );
         sleep(SERVES_AFTER).await;
         world.serves(&NAMES[..2]).await.unwrap();
         world.nodes.stop().await;
@@ -141,7 +142,7 @@ fn a_fixed_deadline_for_appends_is_caught() {
 fn all_nodes_serve_on_the_slowest_supported_network_and_survive_a_kill() {
     simulate(async {
         let world = World::begin(1).await;
-        world.set_lines(Line::new(500, Some(2)));
+        world.set_networks(Network::new(500, Some(2)));
         sleep(SECOND * 5).await;
         world.serves(&NAMES).await.unwrap();
         assert_eq!(world.problems(&world.node(NAMES[0])).await, []);
@@ -157,7 +158,7 @@ fn all_nodes_serve_on_the_slowest_supported_network_and_survive_a_kill() {
 fn a_far_node_lets_the_near_ones_lead() {
     simulate(async {
         let world = World::begin(1).await;
-        world.nodes.set_line(NAMES[2], Line::new(1_000, None));
+        world.nodes.set_network(NAMES[2], Network::new(1_000, None));
         sleep(SERVES_AFTER).await;
         let far = world.node(NAMES[2]);
         assert!(far.cluster.groups.all().values().all(|local| !local.replica.leads()));
@@ -170,7 +171,9 @@ fn a_far_node_lets_the_near_ones_lead() {
 fn a_leader_whose_answers_are_lost_gives_up() {
     simulate(async {
         let world = World::begin(1).await;
-        world.nodes.set_line(NAMES[2], Line { drops_incoming_answers: true, ..Line::default() });
+        world
+            .nodes
+            .set_network(NAMES[2], Network { drops_incoming_answers: true, ..Network::default() });
         sleep(SECOND * 6).await;
         world.serves(&NAMES[..2]).await.unwrap();
         world.nodes.stop().await;
@@ -179,11 +182,11 @@ fn a_leader_whose_answers_are_lost_gives_up() {
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn a_backlog_crosses_a_thin_line_at_nearly_its_speed() {
+fn a_backlog_crosses_a_thin_network_at_nearly_its_speed() {
     simulate(async {
         let world = World::begin(1).await;
         world.leave_behind(NAMES[2], 10).await;
-        world.nodes.set_line(NAMES[2], Line::new(500, Some(2)));
+        world.nodes.set_network(NAMES[2], Network::new(500, Some(2)));
         world.start_node(NAMES[2]).await;
         // Ten megabytes need 40 seconds.
         world.catches_up(NAMES[0], SECOND * 70).await.unwrap();
@@ -197,7 +200,7 @@ fn a_preferred_node_that_lacks_few_but_large_entries_gets_no_leadership() {
     let longest_write = async || {
         let world = World::begin(1).await;
         world.leave_behind(NAMES[2], 10).await;
-        world.nodes.set_line(NAMES[2], Line::new(0, Some(1)));
+        world.nodes.set_network(NAMES[2], Network::new(0, Some(1)));
         world.start_node(NAMES[2]).await;
         let (node, mut longest) = (world.node(NAMES[0]), Duration::ZERO);
         for round in 1..400 {
@@ -233,7 +236,7 @@ fn a_partition_moves_on_the_slowest_supported_network() {
         for _ in 0..60 {
             world.put(&world.node(NAMES[0]), ITEM_BYTES).await.unwrap();
         }
-        world.set_lines(Line::new(500, Some(2)));
+        world.set_networks(Network::new(500, Some(2)));
         sleep(SECOND * 5).await;
         let (rows, node) = (&world.table.row.partitions, world.node(NAMES[0]));
         world.nodes.begin_reshape("orders", 0, Shape::Move(rows[1].group_id)).await;
@@ -246,7 +249,7 @@ fn a_partition_moves_on_the_slowest_supported_network() {
         }
         let moved = node.cluster.catalog.table("orders").unwrap();
         assert_eq!(moved.row.partitions[0].group_id, rows[1].group_id);
-        world.set_lines(Line::default());
+        world.set_networks(Network::default());
         world.is_whole().await.unwrap();
         world.nodes.stop().await;
     });
@@ -256,12 +259,14 @@ fn a_partition_moves_on_the_slowest_supported_network() {
 fn after_a_cut_of_all_links_every_node_may_lead() {
     simulate(async {
         let world = World::begin(1).await;
-        world.set_lines(Line { drops_incoming_calls: true, ..Line::default() });
+        world.set_networks(Network { drops_incoming_calls: true, ..Network::default() });
         sleep(SECOND * 6).await;
-        world.set_lines(Line::default());
+        world.set_networks(Network::default());
         sleep(SECOND * 8).await;
         assert_eq!(world.problems(&world.node(NAMES[0])).await, []);
-        world.nodes.set_line(NAMES[0], Line { drops_incoming_calls: true, ..Line::default() });
+        world
+            .nodes
+            .set_network(NAMES[0], Network { drops_incoming_calls: true, ..Network::default() });
         sleep(SECOND * 5).await;
         world.serves(&NAMES[1..]).await.unwrap();
         world.nodes.stop().await;
@@ -272,7 +277,9 @@ fn after_a_cut_of_all_links_every_node_may_lead() {
 fn a_node_that_cannot_call_out_says_so_and_is_not_ready() {
     simulate(async {
         let world = World::begin(1).await;
-        world.nodes.set_line(NAMES[2], Line { drops_outgoing_calls: true, ..Line::default() });
+        world
+            .nodes
+            .set_network(NAMES[2], Network { drops_outgoing_calls: true, ..Network::default() });
         sleep(SECOND * 12).await;
         let cut_off = world.node(NAMES[2]);
         let obstacle = cut_off.status.obstacle().unwrap();

@@ -1,4 +1,4 @@
-//! Invariants 12 and 13 between Regions: changes cross any line that works, and the status says when they do not.
+//! Invariants 12 and 13 between Regions: changes cross any network that works, and the status says when they do not.
 
 use serde_json::json;
 use stator_admin_api::{LinkState, ReplicationChange};
@@ -6,18 +6,18 @@ use stator_replication::{GroupId, NodeId};
 use tokio::time::sleep;
 
 use super::world::{NAMES, SECOND, World, holds_soon};
-use stator_harness::{Line, simulate};
+use stator_harness::{Network, simulate};
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn a_backlog_crosses_a_thin_line_and_the_link_is_not_active_before() {
+fn a_backlog_crosses_a_thin_network_and_the_link_is_not_active_before() {
     simulate(async {
         let world = World::with_table(1, &[0, 0]).await;
         world.isolate(1);
         for key in 0..40 {
             world.write(0, &key.to_string(), Some(&"v".repeat(100_000))).await;
         }
-        *world.line.lock() = Line::new(500, Some(2));
+        *world.network.lock() = Network::new(500, Some(2));
         world.heal();
         for state in [LinkState::CatchingUp, LinkState::Active] {
             assert!(

@@ -1,4 +1,4 @@
-//! Adapts the pages and the timeouts of a link to the speed of the line to its Region (ADR 0049). Pure.
+//! Adapts the pages and the timeouts of a link to the bandwidth to its Region (ADR 0049). Pure.
 
 use std::time::Duration;
 
@@ -12,21 +12,21 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(240);
 const PAGE: Sizer = Sizer::new(32 << 10, 8 << 20, LONG_POLL.saturating_add(Duration::from_secs(1)))
     .starting_at(1 << 20);
 
-/// What a link has learned about its line.
+/// What a link has learned about its network.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct Bandwidth {
     page: Sizer,
     /// It grows too, because some pages do not shrink: those of a comparison, and those from release 0.3.
     page_timeout: Duration,
 }
 
-impl Default for Line {
+impl Default for Bandwidth {
     fn default() -> Self {
         Self { page: PAGE, page_timeout: TIMEOUT_MIN }
     }
 }
 
-impl Line {
+impl Bandwidth {
     pub(crate) fn page_bytes(&self) -> usize {
         self.page.bytes()
     }
@@ -41,7 +41,7 @@ impl Line {
         match bytes {
             Some(bytes) => {
                 if bytes > SMALL_BYTES_MAX {
-                    self.page.carried(bytes, took);
+                    self.page.delegated(bytes, took);
                 }
                 self.page_timeout =
                     (took * 3).max(self.page_timeout / 2).clamp(TIMEOUT_MIN, TIMEOUT_MAX);
@@ -59,15 +59,16 @@ impl Line {
 mod tests {
     use super::*;
 
-    /// Returns the seconds until 10 MB have crossed a line of `bytes_per_second`.
+    /// Returns the seconds until 10 MB have crossed a network of `bytes_per_second`.
     fn seconds_for_a_backlog(bytes_per_second: u64, source_obeys: bool) -> u64 {
-        let (mut line, mut left, mut elapsed) = (Line::default(), 10_000_000_usize, Duration::ZERO);
+        let (mut bandwidth, mut left, mut elapsed) =
+            (Bandwidth::default(), 10_000_000_usize, Duration::ZERO);
         while left > 0 {
-            let page = left.min(if source_obeys { line.page_bytes() } else { 8 << 20 });
+            let page = left.min(if source_obeys { bandwidth.page_bytes() } else { 8 << 20 });
             let needed = Duration::from_millis(page as u64 * 1_000 / bytes_per_second);
-            let arrived = (needed < line.timeout(true)).then_some(page);
-            let took = needed.min(line.timeout(true));
-            line.note(arrived, took);
+            let arrived = (needed < bandwidth.timeout(true)).then_some(page);
+            let took = needed.min(bandwidth.timeout(true));
+            bandwidth.note(arrived, took);
             (left, elapsed) = (left - arrived.unwrap_or(0), elapsed + took);
             assert!(elapsed.as_secs() < 3_600, "the backlog never arrives");
         }

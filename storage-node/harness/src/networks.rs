@@ -1,4 +1,4 @@
-//! The lines of machines: their delay, their bandwidth, and firewalls that refuse calls in one direction.
+//! The networks of machines: their delay, their bandwidth, and firewalls that refuse calls in one direction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-/// Messages that share a line take turns in pieces of this size, as streams on one connection do.
+/// Messages that share a network take turns in pieces of this size, as streams on one connection do.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// The line of one machine. Between two machines, the slower line counts.
+/// The network of one machine. Between two machines, the slower network counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Line {
+pub struct Network {
     pub round_trip: Duration,
     /// In each direction. `None` for no limit.
     pub megabits: Option<u32>,
@@ -22,7 +22,7 @@ pub struct Line {
     pub drops_incoming_answers: bool,
 }
 
-impl Line {
+impl Network {
     pub fn new(round_trip_millis: u64, megabits: Option<u32>) -> Self {
         Self { round_trip: Duration::from_millis(round_trip_millis), megabits, ..Self::default() }
     }
@@ -32,29 +32,29 @@ impl Line {
     }
 }
 
-/// The turns of one machine's line, outwards and inwards.
+/// The turns of one machine's network, outwards and inwards.
 type Turns = Arc<[tokio::sync::Mutex<()>; 2]>;
 
 /// By the names of the machines.
 #[derive(Default)]
-pub(super) struct Lines(Mutex<BTreeMap<String, (Line, Turns)>>);
+pub(super) struct Networks(Mutex<BTreeMap<String, (Network, Turns)>>);
 
-impl Lines {
-    pub(super) fn set(&self, machine: &str, line: Line) {
-        self.0.lock().entry(machine.to_owned()).or_default().0 = line;
+impl Networks {
+    pub(super) fn set(&self, machine: &str, network: Network) {
+        self.0.lock().entry(machine.to_owned()).or_default().0 = network;
     }
 
-    pub(super) fn of(&self, machine: &str) -> Line {
-        self.0.lock().get(machine).map(|(line, _)| *line).unwrap_or_default()
+    pub(super) fn of(&self, machine: &str) -> Network {
+        self.0.lock().get(machine).map(|(network, _)| *network).unwrap_or_default()
     }
 
-    /// Waits until a message of `bytes` has crossed the lines.
+    /// Waits until a message of `bytes` has crossed the networks.
     pub(super) async fn carry(&self, from: &str, to: &str, bytes: usize) {
         let ends = [from, to].map(|end| self.0.lock().get(end).cloned().unwrap_or_default());
         let limits = ends
             .iter()
             .enumerate()
-            .filter_map(|(way, (line, turns))| Some((line.megabits?, way, turns)));
+            .filter_map(|(way, (network, turns))| Some((network.megabits?, way, turns)));
         if let Some((megabits, way, turns)) = limits.min_by_key(|(megabits, ..)| *megabits) {
             // The clock of a simulation moves in milliseconds, so a small message passes without a pause.
             for begin in (0..bytes).step_by(PIECE_BYTES) {
