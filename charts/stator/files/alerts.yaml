@@ -401,7 +401,7 @@ groups:
           summary: "Tables whose key service does not answer: {{ $value }}"
           description: >-
             They serve until the grace period ends, by default after a day, or until all nodes restart together.
-            Check the key service, and whether the nodes' token has expired. The log of the node that leads group 0 has the error.
+            Check the key service, and whether the nodes' token has expired. The log of the node that leads the meta group (group 0) has the error.
       - alert: StatorTableKeyInaccessible
         expr: max by (namespace, stator_cluster) (stator_encryption_inaccessible_tables) > 0
         for: 2m

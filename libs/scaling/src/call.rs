@@ -71,7 +71,7 @@ pub struct Call {
 pub enum Request {
     /// A call that only reads targets.
     Query(Query),
-    /// A call that changes targets, which the leader of the catalog executes.
+    /// A call that changes targets, which the leader of the meta group executes.
     Command(Command),
 }
 

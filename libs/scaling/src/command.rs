@@ -1,4 +1,4 @@
-//! The calls that change targets. The node that authorises a [`Command`] sends it to the leader of the catalog, as JSON.
+//! The calls that change targets. The node that authorises a [`Command`] sends it to the leader of the meta group, as JSON.
 
 use std::collections::BTreeMap;
 

@@ -335,7 +335,7 @@ fn nothing_to_authorize() -> ApiError {
 }
 
 impl Call<'_> {
-    /// Runs the operation on the leader of the catalog.
+    /// Runs the operation on the leader of the meta group.
     pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
         self.database.cluster.control(operation, self.body.clone(), self.deadline).await
     }

@@ -69,7 +69,7 @@ pub(super) async fn described_table<'a>(
     Ok((call, table))
 }
 
-/// Sends an operation that changes the settings of a table to the leader of the catalog, after the caller was authorised.
+/// Sends an operation that changes the settings of a table to the leader of the meta group, after the caller was authorised.
 ///
 /// # Errors
 /// AccessDeniedException, or those of the leader.

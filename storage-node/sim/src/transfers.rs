@@ -68,7 +68,7 @@ async fn begin(seed: u64) -> TestNodes {
     nodes
 }
 
-/// Cuts the leader of the catalog off, which does the work. Returns its place, and a node that is still connected.
+/// Cuts the leader of the meta group off, which does the work. Returns its place, and a node that is still connected.
 fn cut_worker_off(nodes: &TestNodes) -> (usize, &Arc<Database>) {
     let leader = nodes.leader_of(GroupId::META).unwrap();
     let at = nodes.nodes.iter().position(|node| Arc::ptr_eq(node, &leader)).unwrap();

@@ -180,7 +180,7 @@ impl<N: Nodes> Faults<N> {
         self.nodes.roll(&order).await
     }
 
-    /// Asks for more partitions, and returns a victim as soon as one changes: the leader of the catalog, which drives the change,
+    /// Asks for more partitions, and returns a victim as soon as one changes: the leader of the meta group, which drives the change,
     /// the leader of the partition, or any node.
     async fn aim(&mut self, spared: Option<usize>) -> Result<usize> {
         let (witness, any) = (self.member_other_than(spared)?, self.member_other_than(spared)?);

@@ -128,7 +128,7 @@ fn summary(seen: &Seen) -> String {
             count => format!(", {count} without a leader"),
         };
         let backups = match &cluster.backup_store {
-            // Only the leader of the catalog knows.
+            // Only the leader of the meta group knows.
             None if !has_catalog_leader => "unknown".to_owned(),
             None => "no store".to_owned(),
             Some(store) => backups(store),

@@ -24,7 +24,7 @@ pub(super) fn of_warnings(store: &BackupStoreStatus, commands: &Commands) -> Vec
             }
             BackupWarning::Waiting => (
                 Action::Wait,
-                "if this persists, check the backup store, and read the log of the node that leads group 0".to_owned(),
+                "if this persists, check the backup store, and read the log of the node that leads the meta group (group 0)".to_owned(),
             ),
             BackupWarning::Other => {
                 (Action::CheckBackups, format!("to check all backups now, run {check}"))

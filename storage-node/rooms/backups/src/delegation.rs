@@ -185,7 +185,7 @@ impl Backups {
                 (PartAnswer::Imported(transfers.import_for_leader(id, files).await?), "import")
             }
         };
-        tracing::info!(job, "loaded a part for the leader of the catalog");
+        tracing::info!(job, "loaded a part for the leader of the meta group");
         Some(answer)
     }
 }
