@@ -12,6 +12,7 @@ pub mod descriptors;
 pub mod dns;
 pub mod http;
 pub mod memory;
+pub mod metrics;
 pub mod ops;
 pub mod rng;
 pub mod shutdown;

@@ -1,6 +1,6 @@
 //! What every room of a node needs: the catalog, the replica groups, the routing of requests, the clock and the tasks.
 //!
-//! [`Cluster`] holds them all. It knows no space, and calls the rooms only through the hooks in [`room`].
+//! [`Cluster`] holds them all. It knows no room, and calls the rooms only through the hooks in [`room`].
 
 pub mod addresses;
 pub mod change;

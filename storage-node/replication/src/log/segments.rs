@@ -127,7 +127,7 @@ impl Segments {
 
     /// Cuts the current segment to its length and begins the next one. The next one's first batch has the number
     /// `first_batch`, and at least `space` bytes fit into it.
-    pub(super) fn rotate(&mut self, first_batch: u64, room: u64) -> io::Result<()> {
+    pub(super) fn rotate(&mut self, first_batch: u64, space: u64) -> io::Result<()> {
         if let Some(current) = self.current.take() {
             // Recovery relies on this: every segment but the last holds batches to its very end.
             current.file.truncate(current.offset)?;

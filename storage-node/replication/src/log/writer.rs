@@ -214,7 +214,7 @@ impl Writer {
     }
 
     /// Makes the next segment and begins it with the marks of all groups, synced.
-    fn rotate(&mut self, room: u64) -> io::Result<()> {
+    fn rotate(&mut self, space: u64) -> io::Result<()> {
         let mut encoder = BatchEncoder::default();
         encoder.start();
         for record in self.marks.records() {
