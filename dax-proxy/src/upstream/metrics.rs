@@ -3,6 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use stator_kit::metrics::RegistryExt as _;
 
 #[derive(Debug)]
 pub(super) struct UpstreamMetrics {
@@ -14,21 +15,12 @@ pub(super) struct UpstreamMetrics {
 impl UpstreamMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
-            not_sent: Counter::default(),
-            lost: Counter::default(),
+            not_sent: registry.create("not_sent", "Requests that surely did not reach the store"),
+            lost: registry
+                .create("lost", "Requests without a readable answer, which may have been executed"),
             // From 0.25 ms, a read on loopback, to 16 s, just under the deadline.
             seconds: Histogram::new(exponential_buckets(0.000_25, 2.0, 17)),
         };
-        registry.register(
-            "not_sent",
-            "Requests that surely did not reach the store",
-            metrics.not_sent.clone(),
-        );
-        registry.register(
-            "lost",
-            "Requests without a readable answer, which may have been executed",
-            metrics.lost.clone(),
-        );
         registry.register_with_unit(
             "request",
             "Latency of a request to the store, until the response is complete",
