@@ -8,27 +8,6 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-/// Requests to the API server that change something, by method and resource.
-pub const KUBERNETES_WRITES: &str = "kubernetes_writes";
-/// Reconciles by kind and result.
-pub const RECONCILES: &str = "reconciles";
-/// Time of a reconcile.
-pub const RECONCILE_DURATION: &str = "reconcile_duration";
-/// Pods that the webhook has decided about, by outcome.
-pub const ADMISSIONS: &str = "admissions";
-/// Objects whose condition `Degraded` is true, by kind.
-pub const DEGRADED_OBJECTS: &str = "degraded_objects";
-/// The condition `Available` of each storage cluster that is expected to serve.
-pub const STORAGE_CLUSTER_AVAILABLE: &str = "storage_cluster_available";
-/// 1 for each Table with the condition `DataLost`.
-pub const TABLE_DATA_LOST: &str = "table_data_lost";
-/// 1 for each storage cluster with the condition `DataLost`.
-pub const STORAGE_CLUSTER_DATA_LOST: &str = "storage_cluster_data_lost";
-/// When the last good backup of a schedule was made.
-pub const LAST_GOOD_BACKUP: &str = "last_good_backup_timestamp";
-/// 1 while this operator leads, else 0.
-pub const LEADING: &str = "leading";
-
 /// The labels of a write to the API server.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct WriteLabels {
@@ -137,49 +116,49 @@ impl Metrics {
     /// Adds all metrics to `registry`, with their names and help texts.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
-            KUBERNETES_WRITES,
+            "kubernetes_writes",
             "Requests to the Kubernetes API server that change something",
             self.writes.clone(),
         );
-        registry.register(RECONCILES, "Reconciles by kind and result", self.reconciles.clone());
+        registry.register("reconciles", "Reconciles by kind and result", self.reconciles.clone());
         registry.register_with_unit(
-            RECONCILE_DURATION,
+            "reconcile_duration",
             "Time from the start of a reconcile to its end",
             Unit::Seconds,
             self.durations.clone(),
         );
         registry.register(
-            ADMISSIONS,
+            "admissions",
             "Pods that the webhook was asked about, by outcome",
             self.admissions.clone(),
         );
         registry.register(
-            DEGRADED_OBJECTS,
+            "degraded_objects",
             "Objects whose condition Degraded is true, as the leading operator sees them",
             self.degraded.clone(),
         );
         registry.register_with_unit(
-            LAST_GOOD_BACKUP,
+            "last_good_backup_timestamp",
             "Time of the last good backup; the oldest among the schedule's tables",
             Unit::Seconds,
             self.last_good_backups.clone(),
         );
         registry.register(
-            STORAGE_CLUSTER_AVAILABLE,
+            "storage_cluster_available",
             "1 while a storage cluster serves; absent while it is new, paused or hibernating",
             self.available.clone(),
         );
         registry.register(
-            TABLE_DATA_LOST,
+            "table_data_lost",
             "1 while a Table's table has vanished, and nobody has restored it or accepted the loss",
             self.lost_tables.clone(),
         );
         registry.register(
-            STORAGE_CLUSTER_DATA_LOST,
+            "storage_cluster_data_lost",
             "1 while a storage cluster lacks data of its predecessor, and nobody has restored it or accepted the loss",
             self.lost_clusters.clone(),
         );
-        registry.register(LEADING, "1 while this operator holds the lease", self.leading.clone());
+        registry.register("leading", "1 while this operator holds the lease", self.leading.clone());
     }
 
     /// Counts a request to the API server if it is a write.

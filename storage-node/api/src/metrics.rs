@@ -5,14 +5,10 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use stator_kit::metrics::RegistryExt as _;
 use stator_model::error::ApiError;
 use stator_model::operations::Operation;
 use tokio::time::Instant;
-
-/// Answered requests: `stator_requests_total{operation,code}`.
-const REQUESTS: &str = "requests";
-/// Time from the request's head to its answer: `stator_request_seconds{operation}`.
-const REQUEST_SECONDS: &str = "request_seconds";
 
 /// Counters of the API. Labels come from closed sets: operations and error codes.
 #[derive(Clone)]
@@ -42,19 +38,14 @@ fn histogram() -> Histogram {
 impl ApiMetrics {
     /// Metrics registered with the node's registry.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics =
-            Self { requests: Family::default(), seconds: Family::new_with_constructor(histogram) };
-        registry.register(
-            REQUESTS,
-            "Answered requests by operation and code",
-            metrics.requests.clone(),
-        );
-        registry.register(
-            REQUEST_SECONDS,
-            "Time from a request's head to its answer in seconds",
-            metrics.seconds.clone(),
-        );
-        metrics
+        Self {
+            requests: registry.create("requests", "Answered requests by operation and code"),
+            seconds: registry.add(
+                "request_seconds",
+                "Time from a request's head to its answer in seconds",
+                Family::new_with_constructor(histogram),
+            ),
+        }
     }
 
     /// Counts a request that began at `started`; its time only if it named an operation.

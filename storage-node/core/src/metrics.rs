@@ -10,25 +10,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use stator_catalog::table::{TableCounters, Units};
 use stator_catalog::{CatalogState, Table};
+use stator_kit::metrics::RegistryExt as _;
 use stator_model::error::{ApiError, Usage};
 
 use self::throttles::ThrottleReasons;
 
-/// Items that expired: `stator_time_to_live_deleted_item_count_total{table}`.
-const TIME_TO_LIVE_DELETED: &str = "time_to_live_deleted_item_count";
-/// Actions on items refused because of a transaction: `stator_transaction_conflict_total{table}`.
-const TRANSACTION_CONFLICT: &str = "transaction_conflict";
-
-/// Units consumed: `stator_consumed_{read,write}_capacity_units_total{table,index}`; `index` is empty for the table's own.
-const CONSUMED: [&str; 2] = ["consumed_read_capacity_units", "consumed_write_capacity_units"];
-/// Requests without capacity: `stator_{read,write}_throttle_events_total{table,index}`.
-const THROTTLED: [&str; 2] = ["read_throttle_events", "write_throttle_events"];
-/// Items of pages: `stator_returned_item_count_total{table,operation}`.
-const RETURNED_ITEMS: &str = "returned_item_count";
-/// Bytes of the answers with pages: `stator_returned_bytes_total{table,operation}`.
-const RETURNED_BYTES: &str = "returned_bytes";
-/// Records that GetRecords has returned: `stator_returned_records_count_total{table}`.
-const RETURNED_RECORDS: &str = "returned_records_count";
 /// The operations that have pages.
 const PAGED: [&str; 3] = ["Query", "Scan", GET_RECORDS];
 const GET_RECORDS: &str = "GetRecords";
@@ -91,59 +77,44 @@ impl OfTable {
 impl TableMetrics {
     /// Metrics registered with the node's registry.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            TIME_TO_LIVE_DELETED,
-            "Items that expired and were deleted (TimeToLiveDeletedItemCount)",
-            metrics.time_to_live_deleted.clone(),
-        );
-        registry.register(
-            "time_to_live_read_item_count",
-            "Items that were read to find the expired ones",
-            metrics.time_to_live_read.clone(),
-        );
-        registry.register(
-            TRANSACTION_CONFLICT,
-            "Actions on items that were refused because of a transaction (TransactionConflict)",
-            metrics.transaction_conflict.clone(),
-        );
-
-        metrics.register_usage(registry);
-        metrics
-    }
-
-    /// Registers what requests take from tables.
-    fn register_usage(&self, registry: &mut Registry) {
-        for (name, family) in CONSUMED.into_iter().zip(&self.consumed) {
-            registry.register(
-                name,
-                "Capacity units consumed (ConsumedReadCapacityUnits, ConsumedWriteCapacityUnits)",
-                family.clone(),
-            );
+        let throttle_reasons = ThrottleReasons::default();
+        registry.register_collector(Box::new(throttle_reasons.clone()));
+        Self {
+            time_to_live_deleted: registry.create(
+                "time_to_live_deleted_item_count",
+                "Items that expired and were deleted (TimeToLiveDeletedItemCount)",
+            ),
+            time_to_live_read: registry.create(
+                "time_to_live_read_item_count",
+                "Items that were read to find the expired ones",
+            ),
+            transaction_conflict: registry.create(
+                "transaction_conflict",
+                "Actions on items that were refused because of a transaction (TransactionConflict)",
+            ),
+            consumed: ["consumed_read_capacity_units", "consumed_write_capacity_units"].map(|name| {
+                registry.create(
+                    name,
+                    "Capacity units consumed (ConsumedReadCapacityUnits, ConsumedWriteCapacityUnits)",
+                )
+            }),
+            throttled: ["read_throttle_events", "write_throttle_events"].map(|name| {
+                registry.create(name, "Throttled requests (ReadThrottleEvents, WriteThrottleEvents)")
+            }),
+            throttle_reasons,
+            returned_items: registry.create(
+                "returned_item_count",
+                "Items in pages of Query and Scan (ReturnedItemCount)",
+            ),
+            returned_bytes: registry.create(
+                "returned_bytes",
+                "Bytes of the answers to Query, Scan and GetRecords (ReturnedBytes)",
+            ),
+            returned_records: registry.create(
+                "returned_records_count",
+                "Stream records that GetRecords has returned (ReturnedRecordsCount)",
+            ),
         }
-        for (name, family) in THROTTLED.into_iter().zip(&self.throttled) {
-            registry.register(
-                name,
-                "Throttled requests (ReadThrottleEvents, WriteThrottleEvents)",
-                family.clone(),
-            );
-        }
-        registry.register_collector(Box::new(self.throttle_reasons.clone()));
-        registry.register(
-            RETURNED_ITEMS,
-            "Items in pages of Query and Scan (ReturnedItemCount)",
-            self.returned_items.clone(),
-        );
-        registry.register(
-            RETURNED_BYTES,
-            "Bytes of the answers to Query, Scan and GetRecords (ReturnedBytes)",
-            self.returned_bytes.clone(),
-        );
-        registry.register(
-            RETURNED_RECORDS,
-            "Stream records that GetRecords has returned (ReturnedRecordsCount)",
-            self.returned_records.clone(),
-        );
     }
 
     /// Counts the capacity that a request consumed of a table.

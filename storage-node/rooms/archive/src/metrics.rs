@@ -13,17 +13,6 @@ use prometheus_client::registry::{Registry, Unit};
 use stator_backup_files::StoreError;
 use stator_replication::GroupId;
 
-/// `stator_archive_waiting_records`.
-const WAITING_RECORDS: &str = "archive_waiting_records";
-/// `stator_archive_waiting_bytes`.
-const WAITING: &str = "archive_waiting";
-/// `stator_archive_age_seconds`.
-const AGE: &str = "archive_age";
-/// `stator_backup_store_failures_total{kind}`.
-const STORE_FAILURES: &str = "backup_store_failures";
-/// `stator_backup_warnings{kind}`.
-const WARNINGS: &str = "backup_warnings";
-
 /// What a warning about the backup store is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WarningKind {
@@ -77,29 +66,29 @@ impl ArchiveMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register(
-            WAITING_RECORDS,
+            "archive_waiting_records",
             "Changes that the node has not uploaded to the backup store yet, for tables with PITR or a running backup",
             metrics.waiting_records.clone(),
         );
         registry.register_with_unit(
-            WAITING,
+            "archive_waiting",
             "The size of these changes on the node's disk",
             Unit::Bytes,
             metrics.waiting_bytes.clone(),
         );
         registry.register_with_unit(
-            AGE,
+            "archive_age",
             "Archive lag of the group that is furthest behind: the age of the timestamp up to which all its changes are in the backup store",
             Unit::Seconds,
             metrics.age.clone(),
         );
         registry.register(
-            STORE_FAILURES,
+            "backup_store_failures",
             "Writes to the backup store that failed",
             metrics.store_failures.clone(),
         );
         registry.register(
-            WARNINGS,
+            "backup_warnings",
             "Warnings about backups, recovery windows and the backup store; 0 on nodes that do not lead the meta group",
             metrics.warnings.clone(),
         );

@@ -9,15 +9,9 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
+use stator_kit::metrics::RegistryExt as _;
 
 use self::transfers::TransferMetrics;
-
-/// Backups that were made or have failed: `stator_backups_total{result}`.
-const BACKUPS: &str = "backups";
-/// Attempts to copy a backup into the second store: `stator_backup_copies_total{result}`.
-const BACKUP_COPIES: &str = "backup_copies";
-/// The time since the request for the oldest complete backup that the second store lacks: `stator_backup_uncopied_age_seconds`.
-const UNCOPIED_AGE: &str = "backup_uncopied_age";
 
 /// Counts backups and mirrors, and shows how far the second store lags.
 #[derive(Clone, Default)]
@@ -38,19 +32,15 @@ struct OfResult {
 impl BackupMetrics {
     /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self { transfers: TransferMetrics::register(registry), ..Self::default() };
-        registry.register(
-            BACKUPS,
-            "Backups that were made, or could not be made",
-            metrics.backups.clone(),
-        );
-        registry.register(
-            BACKUP_COPIES,
-            "Attempts to copy a backup into the second store",
-            metrics.mirrors.clone(),
-        );
+        let metrics = Self {
+            transfers: TransferMetrics::register(registry),
+            backups: registry.create("backups", "Backups that were made, or could not be made"),
+            mirrors: registry
+                .create("backup_copies", "Attempts to copy a backup into the second store"),
+            unmirrored_age: Gauge::default(),
+        };
         registry.register_with_unit(
-            UNCOPIED_AGE,
+            "backup_uncopied_age",
             "Age of the oldest complete backup that is not in the second store, counted from its request",
             Unit::Seconds,
             metrics.unmirrored_age.clone(),

@@ -5,6 +5,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use stator_catalog::CatalogState;
 use stator_catalog::rows::keys::KeyAccess;
+use stator_kit::metrics::RegistryExt as _;
 
 /// Shows whether the cluster encrypts, how far the sweep has come, and which keys are unavailable.
 #[derive(Clone, Default)]
@@ -20,38 +21,29 @@ pub struct EncryptionMetrics {
 impl EncryptionMetrics {
     /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        for (name, help, gauge) in [
-            ("encryption_enabled", "1 once the cluster encrypts at rest", &metrics.enabled),
-            (
+        Self {
+            enabled: registry.create("encryption_enabled", "1 once the cluster encrypts at rest"),
+            pending: registry.create(
                 "encryption_pending_tables",
                 "Existing tables that are not fully encrypted yet",
-                &metrics.pending,
             ),
-            (
+            unreachable: registry.create(
                 "encryption_unreachable_keys",
                 "Tables that serve although their key service is unreachable",
-                &metrics.unreachable,
             ),
-            (
+            inaccessible: registry.create(
                 "encryption_inaccessible_tables",
                 "Tables that refuse requests because of their key",
-                &metrics.inaccessible,
             ),
-            (
+            master_key_missing: registry.create(
                 "encryption_master_key_missing",
                 "1 while the node's key file lacks the master key in use, or cannot be read",
-                &metrics.master_key_missing,
             ),
-        ] {
-            registry.register(name, help, gauge.clone());
+            swept: registry.create(
+                "encryption_swept_items",
+                "Existing items that this node has encrypted as a leader",
+            ),
         }
-        registry.register(
-            "encryption_swept_items",
-            "Existing items that this node has encrypted as a leader",
-            metrics.swept.clone(),
-        );
-        metrics
     }
 
     pub(super) fn observe(&self, state: &CatalogState, is_master_key_missing: bool) {

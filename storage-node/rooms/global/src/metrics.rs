@@ -10,6 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use stator_admin_api::GlobalTableStatus;
+use stator_kit::metrics::RegistryExt as _;
 
 type LinkLabels = [(&'static str, String); 2];
 
@@ -27,34 +28,33 @@ pub struct GlobalMetrics {
 impl GlobalMetrics {
     /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
+        let lag = Family::default();
         registry.register_with_unit(
             "global_table_lag",
             "How far a table is behind another Region",
             Unit::Seconds,
-            metrics.lag.clone(),
+            lag.clone(),
         );
-        registry.register(
-            "global_table_stalled",
-            "1 if changes or settings do not pass between this Region and another",
-            metrics.stalled.clone(),
-        );
-        registry.register(
-            "global_table_received_items",
-            "Items and deletions received from another Region",
-            metrics.received.clone(),
-        );
-        registry.register(
-            "global_table_refused_expiries",
-            "Items that another Region has expired, and that this one has sent back",
-            metrics.refused_expiries.clone(),
-        );
-        registry.register(
-            "global_table_pruned_items",
-            "Items that a rejoin has removed because another Region has had them and deleted them",
-            metrics.pruned.clone(),
-        );
-        metrics
+        Self {
+            lag,
+            stalled: registry.create(
+                "global_table_stalled",
+                "1 if changes or settings do not pass between this Region and another",
+            ),
+            received: registry.create(
+                "global_table_received_items",
+                "Items and deletions received from another Region",
+            ),
+            refused_expiries: registry.create(
+                "global_table_refused_expiries",
+                "Items that another Region has expired, and that this one has sent back",
+            ),
+            pruned: registry.create(
+                "global_table_pruned_items",
+                "Items that a rejoin has removed because another Region has had them and deleted them",
+            ),
+            shown: Arc::default(),
+        }
     }
 
     pub(super) fn refused_expiry(&self) {

@@ -5,17 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-
-/// How far this node's clock is ahead of most others: `stator_clock_ahead_seconds`.
-const CLOCK_AHEAD: &str = "clock_ahead_seconds";
-/// Whether that is too much, or no majority agrees on the time: `stator_clock_suspect`.
-const CLOCK_SUSPECT: &str = "clock_suspect";
-/// `stator_clock_jumped`.
-const CLOCK_JUMPED: &str = "clock_jumped";
-/// `stator_timestamps_ahead_seconds`.
-const TIMESTAMPS_AHEAD: &str = "timestamps_ahead_seconds";
-/// `stator_unfit_to_lead{cause}`.
-const UNFIT_TO_LEAD: &str = "unfit_to_lead";
+use stator_kit::metrics::RegistryExt as _;
 
 /// The gauges of this node's clock and fitness. Clones share their values.
 #[derive(Clone, Default)]
@@ -30,33 +20,28 @@ pub struct HealthMetrics {
 impl HealthMetrics {
     /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            CLOCK_AHEAD,
-            "How far the clock of this node is ahead of most others, negative where it is behind",
-            metrics.clock_ahead.clone(),
-        );
-        registry.register(
-            CLOCK_SUSPECT,
-            "1 while the clock of this node is too far from the others, or no majority agrees on the time",
-            metrics.clock_suspect.clone(),
-        );
-        registry.register(
-            CLOCK_JUMPED,
-            "1 while expiry and retention wait, because the clock of this node has jumped forward and nobody has confirmed the new time",
-            metrics.clock_jumped.clone(),
-        );
-        registry.register(
-            TIMESTAMPS_AHEAD,
-            "How far the timestamps of the groups that this node leads lie in the future; 0 up to ten seconds",
-            metrics.timestamps_ahead.clone(),
-        );
-        registry.register(
-            UNFIT_TO_LEAD,
-            "1 while this node avoids leadership because of its disk, the network, a pause, damaged data or a missing master key",
-            metrics.unfit.clone(),
-        );
-        metrics
+        Self {
+            clock_ahead: registry.create(
+                "clock_ahead_seconds",
+                "How far the clock of this node is ahead of most others, negative where it is behind",
+            ),
+            clock_suspect: registry.create(
+                "clock_suspect",
+                "1 while the clock of this node is too far from the others, or no majority agrees on the time",
+            ),
+            clock_jumped: registry.create(
+                "clock_jumped",
+                "1 while expiry and retention wait, because the clock of this node has jumped forward and nobody has confirmed the new time",
+            ),
+            timestamps_ahead: registry.create(
+                "timestamps_ahead_seconds",
+                "How far the timestamps of the groups that this node leads lie in the future; 0 up to ten seconds",
+            ),
+            unfit: registry.create(
+                "unfit_to_lead",
+                "1 while this node avoids leadership because of its disk, the network, a pause, damaged data or a missing master key",
+            ),
+        }
     }
 
     pub(super) fn clock_judged(&self, ahead_millis: i64, is_suspect: bool) {

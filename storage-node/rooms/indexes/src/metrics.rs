@@ -5,9 +5,6 @@ use std::time::Duration;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-/// Time from a write until a global index has its entry: `stator_index_delivery_seconds`.
-const INDEX_DELIVERY: &str = "index_delivery";
-
 /// The metrics of global indexes. Clones share their values.
 #[derive(Clone, Default)]
 pub struct IndexMetrics {
@@ -30,7 +27,7 @@ impl IndexMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_with_unit(
-            INDEX_DELIVERY,
+            "index_delivery",
             "Time from a write until a global index has its entry",
             Unit::Seconds,
             metrics.index_delivery.0.clone(),

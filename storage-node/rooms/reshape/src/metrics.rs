@@ -3,9 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-
-/// Splits, moves and merges that have ended: `stator_partition_changes_total{kind,result}`.
-const PARTITION_CHANGES: &str = "partition_changes";
+use stator_kit::metrics::RegistryExt as _;
 
 /// The metrics of reshapes. Clones share their values.
 #[derive(Clone, Default)]
@@ -16,13 +14,12 @@ pub struct ReshapeMetrics {
 impl ReshapeMetrics {
     /// Creates the metrics, and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            PARTITION_CHANGES,
-            "Splits, moves and merges of partitions that have ended",
-            metrics.partition_changes.clone(),
-        );
-        metrics
+        Self {
+            partition_changes: registry.create(
+                "partition_changes",
+                "Splits, moves and merges of partitions that have ended",
+            ),
+        }
     }
 
     pub(super) fn reshaped(&self, kind: &'static str, result: &'static str) {

@@ -3,6 +3,7 @@
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
+use stator_kit::metrics::RegistryExt as _;
 
 /// The metrics of the room.
 #[derive(Clone, Default)]
@@ -16,28 +17,27 @@ pub struct VectorMetrics {
 impl VectorMetrics {
     /// Creates the metrics in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
+        let cache_bytes = Gauge::default();
         registry.register_with_unit(
             "vector_cache",
             "Memory of the codes of vector indexes",
             Unit::Bytes,
-            metrics.cache_bytes.clone(),
+            cache_bytes.clone(),
         );
-        registry.register(
-            "vector_cache_full",
-            "Times that a search had no memory for more codes",
-            metrics.cache_full.clone(),
-        );
-        registry.register(
-            "vector_entries_read",
-            "Entries that searches read from the engine",
-            metrics.entries_read.clone(),
-        );
-        registry.register(
-            "vector_exact_scans",
-            "Times that a search read a whole range, because its codes left too many candidates",
-            metrics.exact_scans.clone(),
-        );
-        metrics
+        Self {
+            cache_bytes,
+            cache_full: registry.create(
+                "vector_cache_full",
+                "Times that a search had no memory for more codes",
+            ),
+            entries_read: registry.create(
+                "vector_entries_read",
+                "Entries that searches read from the engine",
+            ),
+            exact_scans: registry.create(
+                "vector_exact_scans",
+                "Times that a search read a whole range, because its codes left too many candidates",
+            ),
+        }
     }
 }

@@ -6,15 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use stator_catalog::rows::{TransferCountsRow, TransferKind, TransferStateRow};
-
-/// `stator_transfers_running{kind}`.
-const RUNNING: &str = "transfers_running";
-/// `stator_transfers_total{kind,result}`.
-const ENDED: &str = "transfers";
-/// `stator_transferred_items_total{kind,result}`.
-const ITEMS: &str = "transferred_items";
-/// `stator_transferred_bytes_total{kind}`.
-const TRANSFERRED: &str = "transferred";
+use stator_kit::metrics::RegistryExt as _;
 
 /// Counts exports, imports and bulk puts, and the items and bytes that they move.
 #[derive(Clone, Default)]
@@ -40,24 +32,20 @@ struct OfResult {
 
 impl TransferMetrics {
     pub(crate) fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            RUNNING,
-            "Exports, imports and bulk puts that the node works on",
-            metrics.running.clone(),
-        );
-        registry.register(
-            ENDED,
-            "Exports, imports and bulk puts that have ended",
-            metrics.ended.clone(),
-        );
-        registry.register(
-            ITEMS,
-            "Items that exports, imports and bulk puts have written, or failed to write",
-            metrics.items.clone(),
-        );
+        let metrics = Self {
+            running: registry.create(
+                "transfers_running",
+                "Exports, imports and bulk puts that the node works on",
+            ),
+            ended: registry.create("transfers", "Exports, imports and bulk puts that have ended"),
+            items: registry.create(
+                "transferred_items",
+                "Items that exports, imports and bulk puts have written, or failed to write",
+            ),
+            bytes: Family::default(),
+        };
         registry.register_with_unit(
-            TRANSFERRED,
+            "transferred",
             "The size of exported items, and of files that were imported or put",
             Unit::Bytes,
             metrics.bytes.clone(),
