@@ -17,8 +17,8 @@ use stator_policy::{
 };
 
 use crate::config::{AccessCommand, Connection, ExplainOptions, Output};
+use crate::exit_code::{NO, WRONG_FLAGS};
 use crate::output::{print, print_json, say};
-use crate::run::{NO, WRONG_FLAGS};
 
 /// `--context` is kubectl's flag, and easy to mistake for `--context-key`.
 pub(crate) fn warn_of_context(connection: &Connection) {

@@ -9,8 +9,8 @@ use stator_admin_api::text::counted;
 use stator_audit::{Verdict, Verifier};
 
 use crate::config::{AuditCommand, Output, VerifyOptions};
+use crate::exit_code::NO;
 use crate::output::{harmless_lines, print, print_json};
-use crate::run::NO;
 
 /// Prints the chains and their problems. Exits with [`NO`] if there are problems.
 pub(crate) async fn run(AuditCommand::Verify(options): &AuditCommand) -> Result<ExitCode> {

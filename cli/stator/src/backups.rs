@@ -10,9 +10,8 @@ use stator_client::Client;
 use stator_kit::task::TaskOwner;
 
 use crate::config::{BackupOptions, BackupsOptions, DeleteBackupOptions, Output, RestoreOptions};
+use crate::display::time;
 use crate::output::{grid, print, print_json, say, size};
-use crate::recover::time;
-use crate::tables::wait_until_active;
 use crate::{confirm, wait};
 
 pub(crate) async fn create(client: &Client, options: BackupOptions) -> Result<ExitCode> {
@@ -90,7 +89,7 @@ pub(crate) async fn restore(client: &Client, options: RestoreOptions) -> Result<
     if no_wait {
         say(&format!("table {new_table} is being restored{as_of}"));
     } else {
-        wait_until_active(client, &new_table).await?;
+        wait::until_active(client, &new_table).await?;
         say(&format!("table {new_table} restored{as_of}"));
     }
     Ok(ExitCode::SUCCESS)

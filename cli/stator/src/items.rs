@@ -26,11 +26,11 @@ pub(crate) use self::change::{delete, update};
 use self::file::Input;
 pub(crate) use self::list::{query, scan};
 pub(crate) use self::search::search;
-pub(crate) use self::shown::plain;
 pub(crate) use self::sql::sql;
 use crate::config::{GetOptions, ItemOutput, PutOptions};
+use crate::display::plain;
+use crate::exit_code::NO;
 use crate::output::{counted, print, say};
-use crate::run::NO;
 use crate::table::Table;
 use crate::target::Target;
 
@@ -55,7 +55,7 @@ pub(crate) async fn get(target: &Target, options: GetOptions) -> Result<ExitCode
         json!({"TableName": table.name, "Key": wire(&key)?, "ConsistentRead": consistent});
     let Answer { item } = link.api.read("GetItem", &request).await?;
     let Some(item) = item else {
-        say(&format!("{} has no item {}", table.name, shown::plain(&key)));
+        say(&format!("{} has no item {}", table.name, plain(&key)));
         return Ok(ExitCode::from(NO));
     };
     print_item(item.get(), &table, output).await
@@ -108,7 +108,7 @@ pub(crate) async fn put(target: &Target, options: PutOptions) -> Result<ExitCode
             written += 1;
         } else {
             kept += 1;
-            say(&format!("{} already has {}", table.name, shown::plain(&key_of(item, &table)?)));
+            say(&format!("{} already has {}", table.name, plain(&key_of(item, &table)?)));
         }
     }
     say(&format!("{} written", counted(written, "item")));

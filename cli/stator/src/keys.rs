@@ -6,8 +6,8 @@ use anyhow::Result;
 use stator_admin_api::{AdoptKeyResponse, RotateKeyResponse};
 
 use crate::config::KeysCommand;
+use crate::name::segment;
 use crate::output::{harmless, harmless_lines, print, say};
-use crate::replica::segment;
 use crate::table;
 use crate::target::Link;
 

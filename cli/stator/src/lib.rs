@@ -4,7 +4,8 @@
 //! - [`config`]: the flags.
 //! - [`run`]: from the flags to a command, and from its end to an exit code.
 //! - `target`: where the database is, and the way to it. On Kubernetes that way is kubectl (`kube`).
-//! - One module for each command; `items` has those that read and write items.
+//! - One module for each command; `items` has those that read and write items. Only [`run`] uses these modules.
+//! - The other modules have what commands share, such as `output`, `exit_code` and `table`.
 //!
 //! Results go to standard output. Progress and messages go to standard error, so that a pipe gets items and nothing else.
 
@@ -18,9 +19,11 @@ pub mod config;
 mod confirm;
 mod console;
 mod destination;
-mod drain;
+mod display;
+mod exit_code;
 mod export;
 mod gateway;
+mod global_tables;
 pub mod import;
 mod items;
 mod keys;
@@ -28,7 +31,9 @@ mod kube;
 mod logs;
 mod maintenance;
 mod migrate;
+mod name;
 mod output;
+mod overview;
 mod peer;
 mod plan;
 pub mod progress;
@@ -42,6 +47,5 @@ mod tables;
 mod target;
 mod top;
 mod trigger;
-mod trim_stream;
 mod usage;
 mod wait;

@@ -1,4 +1,8 @@
-//! `stator replace-node`, `remove-node`, `keep-node`, `scrub`, `trust-clock`, `raise-formats` and `backup-store`.
+//! `stator drain`, `replace-node`, `remove-node`, `keep-node`, `scrub`, `trust-clock`, `raise-formats`, `trim-stream` and
+//! `backup-store`.
+
+mod drain;
+mod trim_stream;
 
 use std::process::ExitCode;
 
@@ -7,12 +11,13 @@ use stator_admin_api::ClusterStatus;
 use stator_client::maintenance::{self, Line, Verdict, backup_store, nodes};
 use stator_client::{Client, RetryPolicy};
 
+pub(crate) use self::drain::run as drain;
 use crate::config::{BackupStoreCommand, DrainOptions, MaintenanceCommand};
+use crate::confirm;
+use crate::exit_code::NO;
+use crate::name::segment;
 use crate::output::{harmless, print, say};
-use crate::replica::segment;
-use crate::run::NO;
 use crate::target::{Link, Target};
-use crate::{confirm, drain, trim_stream};
 
 /// Runs the command, and returns its exit code.
 pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<ExitCode> {
@@ -104,7 +109,7 @@ async fn raise_formats(
 }
 
 /// Returns the cluster of the node that answers. A node outside a cluster is an error.
-pub(crate) async fn cluster_of(admin: &Client) -> Result<ClusterStatus> {
+async fn cluster_of(admin: &Client) -> Result<ClusterStatus> {
     let cluster = maintenance::status(admin).await?;
     if cluster.cluster_id.is_empty() {
         bail!("{} is not part of a cluster; ask another node", admin.name);
@@ -113,7 +118,7 @@ pub(crate) async fn cluster_of(admin: &Client) -> Result<ClusterStatus> {
 }
 
 /// Fails unless the cluster lists `node`. Only such a name may go into a path.
-pub(crate) fn require_node(cluster: &ClusterStatus, node: &str) -> Result<()> {
+fn require_node(cluster: &ClusterStatus, node: &str) -> Result<()> {
     let names: Vec<&str> = cluster.nodes.iter().map(|node| node.name.as_str()).collect();
     if !names.contains(&node) {
         bail!("the cluster has no node {node:?}; it has {}", names.join(", "));

@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::run::run;
 use self::text::{done, is_abandoned, status, summary};
 use crate::config::{MigrateCommand, MigrateFinishOptions, MigrationName, Output};
+use crate::exit_code::NO;
 use crate::output::{harmless, print, print_json, say, shell_word};
-use crate::run::NO;
 use crate::target::Target;
 use crate::{confirm, progress};
 

@@ -30,6 +30,13 @@ pub(crate) fn say(text: &str) {
     writeln!(io::stderr(), "{}", harmless_lines(text)).ok();
 }
 
+/// Warns that figures lack the part of `nodes`, if there are any.
+pub(crate) fn warn_of_missing(nodes: &[String]) {
+    if !nodes.is_empty() {
+        say(&format!("warning: the figures may be too low: no answer from {}", nodes.join(", ")));
+    }
+}
+
 /// The text with escapes for all control characters but line ends and tabs. They are those of JSON, so JSON keeps its meaning.
 pub(crate) fn harmless_lines(text: &str) -> String {
     let mut harmless = String::with_capacity(text.len());

@@ -14,9 +14,10 @@ use stator_kit::text;
 use tokio::time::{Instant, sleep};
 
 use crate::config::{OwnAddress, PeerCommand};
+use crate::exit_code::NO;
+use crate::global_tables;
+use crate::name::segment;
 use crate::output::{grid, harmless, print, print_json, say};
-use crate::replica::{self, segment};
-use crate::run::NO;
 
 const FILE_SIZE_BYTES_MAX: u64 = 64 * 1024;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,7 +35,7 @@ pub(crate) async fn run(
         PeerCommand::Add { file } => add(admin, &read(file, tasks).await?).await?,
         PeerCommand::Rotate { wait } => return rotate(admin, wait).await,
         PeerCommand::List => {
-            let peers = replica::status(admin).await?.peers;
+            let peers = global_tables::status(admin).await?.peers;
             print(&grid(
                 &["REGION", "ADDRESS"],
                 peers.iter().map(|peer| [harmless(&peer.region), harmless(&peer.address)]),
@@ -55,7 +56,7 @@ pub(crate) async fn run(
 async fn rotate(admin: &Client, wait_seconds: u32) -> Result<ExitCode> {
     admin.post::<Value>("/v1/replication/rotate", Vec::new()).await?;
     let deadline = Instant::now() + Duration::from_secs(wait_seconds.into());
-    while let Some(step) = replica::status(admin).await?.rotation {
+    while let Some(step) = global_tables::status(admin).await?.rotation {
         if Instant::now() >= deadline {
             say(&format!(
                 "the rotation continues, and the old authority is still trusted: {}",

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use http::Method;
-use jiff::{SignedDuration, Timestamp};
 use stator_admin_api::{
     RecoverableResponse, RecoverableTable, RestoreClusterRequest, RestoreClusterResponse,
     RestoreSource, RestoredTable,
@@ -15,6 +14,7 @@ use stator_admin_api::{
 use stator_client::Client;
 
 use crate::config::RecoverOptions;
+use crate::display::time;
 use crate::output::{grid, print, say};
 
 /// A node reads several files for each table before it answers.
@@ -94,12 +94,6 @@ fn restored(table: &RestoredTable) -> [String; 3] {
     [table.table_name.clone(), source.to_owned(), detail]
 }
 
-pub(crate) fn time(seconds: f64) -> String {
-    let since = SignedDuration::try_from_secs_f64(seconds).unwrap_or_default();
-    let time = Timestamp::from_duration(since).unwrap_or_default();
-    time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
-}
-
 /// A value in a query.
 fn escaped(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/:".contains(&byte);
@@ -133,10 +127,5 @@ mod tests {
             ..RestoredTable::default()
         };
         assert_eq!(restored(&table), ["T", "NOT restored", "it has no backup"]);
-    }
-
-    #[test]
-    fn times_are_told_in_utc() {
-        assert_eq!(time(1.9), "1970-01-01T00:00:01Z");
     }
 }

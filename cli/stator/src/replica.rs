@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use stator_admin_api::{
-    GlobalTableStatus, LinkCause, LinkState, ReplicationChange, ReplicationStatus,
-};
-use stator_client::{CallError, Client};
+use stator_admin_api::{LinkCause, LinkState, ReplicationChange, ReplicationStatus};
+use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::report::{findings, rotation_finding, text};
 use crate::config::{ReplicaCommand, TableAndRegion};
 use crate::confirm;
+use crate::exit_code::NO;
+use crate::global_tables::{status, table_status};
+use crate::name::segment;
 use crate::output::{harmless, say};
-use crate::run::NO;
 use crate::target::Link;
 
 /// How long `join` waits for the first answers of the other Regions.
@@ -117,14 +116,6 @@ async fn refusal_of_join(admin: &Client, table: &str) -> Result<Option<String>> 
     }
 }
 
-/// Returns the status of one table. `None` if it was never global.
-pub(crate) async fn table_status(
-    admin: &Client,
-    name: &str,
-) -> Result<Option<GlobalTableStatus>, CallError> {
-    Ok(status(admin).await?.tables.into_iter().find(|table| table.name == name))
-}
-
 /// A mistyped name would spread to all Regions. Those of `dev` have no peers.
 async fn check_paired(admin: &Client, regions: &[String]) -> Result<()> {
     let ReplicationStatus { region: own, peers, .. } = status(admin).await?;
@@ -135,17 +126,4 @@ async fn check_paired(admin: &Client, regions: &[String]) -> Result<()> {
         );
     }
     Ok(())
-}
-
-pub(crate) async fn status(admin: &Client) -> Result<ReplicationStatus, CallError> {
-    admin.get("/v1/replication").await
-}
-
-/// A table or Region name, for a URL or a file name.
-pub(crate) fn segment(name: &str) -> Result<&str> {
-    ensure!(
-        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)),
-        "{name:?} is not a valid name"
-    );
-    Ok(name)
 }

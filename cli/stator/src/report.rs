@@ -20,8 +20,8 @@ use stator_kit::sigv4::AccessKey;
 use crate::config::ReportOptions;
 use crate::destination::{Destination, Out};
 use crate::output::{counted, harmless_lines, say};
-use crate::status::Seen;
-use crate::tables;
+use crate::overview::{Details, Seen};
+use crate::table;
 use crate::target::Target;
 
 /// The files of a report, before they are redacted.
@@ -73,7 +73,7 @@ async fn collect(target: &Target) -> Result<(Contents, Option<AccessKey>)> {
     };
     let described = async {
         let link = link.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
-        tables::describe_all(&link.api).await
+        table::describe_all(&link.api).await
     };
     let (seen, described) = futures::join!(Seen::look(target, link.as_ref()), described);
     let (seen, described) = match (seen, described) {
@@ -118,8 +118,7 @@ impl Contents {
         let commands = target.commands();
         self.add(
             "status.txt",
-            Ok(seen
-                .text(&commands, crate::status::Details { groups: true, space: true, hits: true })),
+            Ok(seen.text(&commands, Details { groups: true, space: true, hits: true })),
         );
         self.add_json("status.json", Ok(seen.json(&commands)));
         let Some(metrics) = &seen.metrics else {

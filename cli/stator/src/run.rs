@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use stator_client::{CallError, RetryPolicy};
-use stator_kit::shutdown::{ShutdownSignal, Signals};
+use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
 use stator_kit::tls;
 use tokio::runtime::Runtime;
@@ -16,16 +16,15 @@ use crate::advice::{advice, denial_advice, worker_permissions};
 use crate::config::{
     AccessCommand, Cli, Command, Connection, Invocation, MigrateCommand, TriggerCommand,
 };
+use crate::exit_code::{self, WRONG_FLAGS};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, backups, choose_state, console, drain, export, import, items, logs, maintenance,
-    migrate, peer, plan, recover, replica, report, status, tables, top, trigger, usage,
+    access, audit, backups, choose_state, console, export, gateway, import, items, keys, logs,
+    maintenance, migrate, peer, plan, recover, replica, report, status, tables, top, trigger,
+    usage,
 };
 
-/// The exit code of a command that has worked, and whose answer is no.
-pub(crate) const NO: u8 = 3;
-pub(crate) const WRONG_FLAGS: u8 = 2;
 /// After a signal, for threads to remove their half-written files. One that waits for standard input never ends.
 const CLEAN_UP_MAX: Duration = Duration::from_secs(1);
 
@@ -60,10 +59,7 @@ async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     // Dropping the command kills its child processes.
     tokio::select! {
         biased;
-        signal = signals.next() => Ok(ExitCode::from(match signal {
-            ShutdownSignal::Interrupt => 128 + 2,
-            ShutdownSignal::Terminate => 128 + 15,
-        })),
+        signal = signals.next() => Ok(exit_code::of_signal(signal)),
         outcome = Box::pin(command(cli, invocation)) => outcome,
     }
 }
@@ -72,7 +68,7 @@ async fn until_signal(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
 async fn offline(connection: &Connection, command: &Command) -> Option<Result<ExitCode>> {
     Some(match command {
         Command::Plan(options) => plan::run(options).await,
-        Command::Audit(command) => crate::audit::run(command).await,
+        Command::Audit(command) => audit::run(command).await,
         Command::Access(AccessCommand::Explain(options)) if !options.files.is_empty() => {
             access::warn_of_context(connection);
             access::explain_files(options).await
@@ -89,78 +85,51 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
     let tasks = TaskOwner::new("stator");
     let target = Target::find(connection, invocation, tasks.clone()).await?;
     let link = |retry_policy| Box::pin(target.link(retry_policy));
+    let short = || link(RetryPolicy::Short);
     match command {
         Command::Status(options) => Box::pin(status::run(&target, options)).await,
-        Command::Tables(options) => {
-            tables::run(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::CreateTable(options) => {
-            tables::create(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::UpdateTable(options) => {
-            tables::update(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::DeleteTable(options) => {
-            tables::delete(&link(RetryPolicy::Short).await?, options, &tasks).await
-        }
-        Command::Top(options) => top::run(&link(RetryPolicy::Short).await?, options).await,
+        Command::Tables(options) => tables::run(&short().await?.api, options).await,
+        Command::CreateTable(options) => tables::create(&short().await?.api, options).await,
+        Command::UpdateTable(options) => tables::update(&short().await?.api, options).await,
+        Command::DeleteTable(options) => tables::delete(&short().await?, options, &tasks).await,
+        Command::Top(options) => top::run(&short().await?, options).await,
         Command::Usage(options) => Box::pin(usage::run(&target, options)).await,
-        Command::Backup(options) => {
-            backups::create(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::Backups(options) => {
-            backups::list(&link(RetryPolicy::Short).await?.api, options).await
-        }
+        Command::Backup(options) => backups::create(&short().await?.api, options).await,
+        Command::Backups(options) => backups::list(&short().await?.api, options).await,
         Command::DeleteBackup(options) => {
-            backups::delete(&link(RetryPolicy::Short).await?.api, options, &tasks).await
+            backups::delete(&short().await?.api, options, &tasks).await
         }
-        Command::Restore(options) => {
-            backups::restore(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::Update(options) => {
-            items::update(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::Delete(options) => {
-            items::delete(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::Sql(options) => items::sql(&link(RetryPolicy::Short).await?.api, options).await,
+        Command::Restore(options) => backups::restore(&short().await?.api, options).await,
+        Command::Update(options) => items::update(&short().await?.api, options).await,
+        Command::Delete(options) => items::delete(&short().await?.api, options).await,
+        Command::Sql(options) => items::sql(&short().await?.api, options).await,
         Command::Get(options) => items::get(&target, options).await,
         Command::Put(options) => items::put(&target, options).await,
-        Command::Query(options) => {
-            items::query(&link(RetryPolicy::Short).await?.api, options).await
-        }
-        Command::Scan(options) => items::scan(&link(RetryPolicy::Short).await?.api, options).await,
+        Command::Query(options) => items::query(&short().await?.api, options).await,
+        Command::Scan(options) => items::scan(&short().await?.api, options).await,
         Command::Console(options) => console::run(&target, options).await,
         Command::Logs(options) => logs::run(&target, options).await,
-        Command::Drain(options) => drain::run(&target, options).await,
+        Command::Drain(options) => maintenance::drain(&target, options).await,
         Command::ChooseState(options) => choose_state::run(&target, options).await,
         Command::Maintenance(command) => Box::pin(maintenance::run(&target, command)).await,
         Command::Report(options) => report::run(&target, options).await,
         Command::Plan(options) => plan::run(&options).await,
-        Command::Access(command) => {
-            access::run(&link(RetryPolicy::Short).await?.api, &command).await
-        }
-        Command::Keys(command) => crate::keys::run(&link(RetryPolicy::Short).await?, command).await,
-        Command::Audit(command) => crate::audit::run(&command).await,
+        Command::Access(command) => access::run(&short().await?.api, &command).await,
+        Command::Keys(command) => keys::run(&short().await?, command).await,
+        Command::Audit(command) => audit::run(&command).await,
         Command::Import(options) => {
             let mut link = link(RetryPolicy::Long).await?;
             let work = import::run(Arc::clone(&link.api), options, &tasks);
             link.route.as_long_as_open(work).await
         }
         Command::Export(options) => Box::pin(export::run(&target, &options)).await,
-        Command::Gateway(options) => Box::pin(crate::gateway::run(&target, options)).await,
+        Command::Gateway(options) => Box::pin(gateway::run(&target, options)).await,
         Command::Search(options) => items::search(&target, options).await,
         Command::Trigger(command) => Box::pin(trigger::run(&target, command)).await,
         Command::Migrate(command) => Box::pin(migrate::manage(&target, command)).await,
-        Command::Peer(command) => {
-            peer::run(&link(RetryPolicy::Short).await?.admin, command, &tasks).await
-        }
-        Command::Replica(command) => {
-            replica::run(&link(RetryPolicy::Short).await?, command, &tasks).await
-        }
-        Command::Recover(options) => {
-            recover::run(&link(RetryPolicy::Short).await?.admin, options).await
-        }
+        Command::Peer(command) => peer::run(&short().await?.admin, command, &tasks).await,
+        Command::Replica(command) => replica::run(&short().await?, command, &tasks).await,
+        Command::Recover(options) => recover::run(&short().await?.admin, options).await,
     }
 }
 

@@ -1,17 +1,20 @@
 //! What the client has to know of a table.
 
 use anyhow::{Context as _, Result, bail};
+use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use stator_client::{CallError, Client};
 use stator_exchange::TableKeys;
 use stator_model::operations::job_errors::RESTORE_FAILURE_SEPARATOR;
-use stator_model::table::VectorIndexDescription;
 use stator_model::table::{AttributeDefinition, KeySchemaElement, KeyType};
-use stator_model::{ErrorCode, KeyAttribute};
+use stator_model::table::{VectorIndex, VectorIndexDescription};
+use stator_model::{AttributeValue, ErrorCode, KeyAttribute};
 
 /// How many names of other tables a message has.
 const NAMES_SHOWN_MAX: usize = 10;
+/// How many tables are described at the same time.
+const REQUESTS_MAX: usize = 8;
 
 /// A table that can be read and written.
 #[derive(Debug)]
@@ -197,4 +200,35 @@ pub(crate) async fn names(client: &Client) -> Result<Vec<String>, CallError> {
         let Some(last) = page.last_evaluated_table_name else { return Ok(names) };
         request = json!({"ExclusiveStartTableName": last});
     }
+}
+
+/// Of a table that the caller may not describe, the list has the name alone.
+pub(crate) async fn describe_all(client: &Client) -> Result<Vec<Value>> {
+    let names = names(client).await?;
+    let calls = names.iter().map(|name| async move { (name, describe(client, name).await) });
+    let mut answers = stream::iter(calls).buffered(REQUESTS_MAX);
+    let mut tables = Vec::new();
+    while let Some((name, answer)) = answers.next().await {
+        match answer {
+            Ok(table) => tables.push(table),
+            Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => {}
+            Err(error) if error.has_code(ErrorCode::AccessDeniedException) => {
+                tables.push(json!({"TableName": name}));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(tables)
+}
+
+/// Returns why changes do not pass between a described table and one of its replicas.
+pub(crate) fn replication_problem(described: &Value) -> Option<&str> {
+    let replicas = described.get("Replicas")?.as_array()?;
+    replicas.iter().find_map(|replica| replica.get("ReplicaStatusDescription")?.as_str())
+}
+
+/// Whether the index takes the value of its vector attribute.
+pub(crate) fn is_vector_of(index: &VectorIndex, value: &AttributeValue) -> bool {
+    matches!(value, AttributeValue::L(numbers)
+        if numbers.len() == usize::from(index.dimensions) && numbers.iter().all(|it| it.to_f32().is_some()))
 }

@@ -2,25 +2,20 @@
 
 mod change;
 mod requests;
-pub(crate) mod skipped;
+mod skipped;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use stator_client::Client;
-use stator_model::ErrorCode;
 use stator_model::table::{SearchSchemaElementType, VectorIndexDescription};
 
-pub(crate) use self::change::{create, delete, update, wait_until_active};
+pub(crate) use self::change::{create, delete, update};
 use crate::config::{Capacity, Output, TablesOptions};
+use crate::display::time;
 use crate::output::{grid, print, print_json, say, size};
-use crate::recover::time;
 use crate::table::{self, Description, Index};
-
-/// How many tables are described at the same time.
-const REQUESTS_MAX: usize = 8;
 
 pub(crate) async fn run(client: &Client, options: TablesOptions) -> Result<ExitCode> {
     let TablesOptions { table, output } = options;
@@ -37,7 +32,7 @@ pub(crate) async fn run(client: &Client, options: TablesOptions) -> Result<ExitC
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let tables = describe_all(client).await?;
+    let tables = table::describe_all(client).await?;
     match output {
         Output::Json => print_json(&tables).await?,
         Output::Table if tables.is_empty() => {
@@ -50,25 +45,6 @@ pub(crate) async fn run(client: &Client, options: TablesOptions) -> Result<ExitC
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Of a table that the caller may not describe, the list has the name alone.
-pub(crate) async fn describe_all(client: &Client) -> Result<Vec<Value>> {
-    let names = table::names(client).await?;
-    let calls = names.iter().map(|name| async move { (name, table::describe(client, name).await) });
-    let mut answers = stream::iter(calls).buffered(REQUESTS_MAX);
-    let mut tables = Vec::new();
-    while let Some((name, answer)) = answers.next().await {
-        match answer {
-            Ok(table) => tables.push(table),
-            Err(error) if error.has_code(ErrorCode::ResourceNotFoundException) => {}
-            Err(error) if error.has_code(ErrorCode::AccessDeniedException) => {
-                tables.push(json!({"TableName": name}));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(tables)
 }
 
 fn row(described: &Value) -> Result<Vec<String>> {

@@ -9,9 +9,8 @@ use stator_client::CallError;
 use stator_model::json::parse_item;
 
 use crate::config::{Output, TopOptions};
-use crate::items::plain;
-use crate::output::{grid, print, print_json, say, shell_word};
-use crate::recover::time;
+use crate::display::{plain, time};
+use crate::output::{grid, print, print_json, shell_word, warn_of_missing};
 use crate::target::Link;
 
 #[derive(Deserialize)]
@@ -65,12 +64,6 @@ pub(crate) async fn run(link: &Link, options: TopOptions) -> Result<ExitCode> {
     }
     warn_of_missing(&report.missing_nodes);
     Ok(ExitCode::SUCCESS)
-}
-
-pub(crate) fn warn_of_missing(nodes: &[String]) {
-    if !nodes.is_empty() {
-        say(&format!("warning: the figures may be too low: no answer from {}", nodes.join(", ")));
-    }
 }
 
 async fn are_insights_off(link: &Link, options: &TopOptions) -> bool {

@@ -10,9 +10,8 @@ use stator_client::RetryPolicy;
 
 use crate::config::{Output, UsageOptions};
 use crate::kube::Object;
-use crate::output::{grid, print, print_json, say, size};
+use crate::output::{grid, print, print_json, say, size, warn_of_missing};
 use crate::target::Target;
-use crate::top::warn_of_missing;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,11 +6,13 @@ use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 use stator_client::{CallError, Client, Outage, Pause};
 use stator_kit::ops::Readiness;
+use stator_model::table::IndexStatus;
 use tokio::time::Instant;
 
 use crate::advice::advice;
-use crate::output::say;
+use crate::output::{harmless, say};
 use crate::progress;
+use crate::table::{Description, describe_or_explain, replication_problem};
 
 /// Enough to restore or index a large table.
 const HOURS_MAX: u64 = 12;
@@ -29,6 +31,25 @@ pub(crate) async fn until(goal: &str, is_reached: impl AsyncFn() -> Result<bool>
         pause.wait().await;
     }
     Ok(())
+}
+
+/// Waits until a table and its indexes are active. A replica that only a person or another Region can make active ends the wait.
+pub(crate) async fn until_active(client: &Client, table: &str) -> Result<()> {
+    let is_active = async || {
+        let described = describe_or_explain(client, table).await?;
+        let table = Description::read(&described)?;
+        table.check_accessible()?;
+        let indexes = table.indexes().filter_map(|index| index.index_status.as_ref());
+        let held_up = replication_problem(&described).filter(|_| table.table_status == "UPDATING");
+        let is_done = indexes.into_iter().all(|status| status == "ACTIVE")
+            && table.vector_indexes.iter().all(|index| index.index_status == IndexStatus::Active)
+            && (table.table_status == "ACTIVE" || held_up.is_some());
+        if let Some(problem) = held_up.filter(|_| is_done) {
+            say(&format!("the table stays UPDATING: {}", harmless(problem)));
+        }
+        Ok(is_done)
+    };
+    until(&format!("table {table} is active"), is_active).await
 }
 
 /// Waits until the endpoint answers a DescribeTable of `table`, with whatever result. `what` completes "waiting for".

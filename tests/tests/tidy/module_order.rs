@@ -1,15 +1,18 @@
 //! The order of the modules within a crate. Between crates, the manifests keep the order.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
 const REPLICATION: &str = "planted ticker levels rpc ids entry command metrics blocking runtime gate check_quorum state snapshot raft log \
     peers::wire peers::prober resources state::shedding state_machine read_lease peers group node";
 
-/// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.
-fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usize) {
+const CLI: &str = "cli/stator/src";
+
+/// Returns each module in `folder` with each path of the crate that it names.
+fn uses(folder: &str) -> Vec<(String, String)> {
     let source = super::root().join(folder);
-    let (mut problems, mut paths) = (Vec::new(), 0);
+    let mut uses = Vec::new();
     for file in super::files(".rs") {
         let Ok(path) = file.strip_prefix(&source) else { continue };
         let module = path.with_extension("").display().to_string().replace('/', "::");
@@ -17,11 +20,26 @@ fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usiz
             continue;
         }
         let named = names(&fs::read_to_string(&file).unwrap(), &module);
-        paths += named.len();
-        let above = named.iter().filter(|name| rank(name) > rank(&module));
-        problems.extend(above.map(|name| format!("{module} uses {name}")));
+        uses.extend(named.into_iter().map(|name| (module.clone(), name)));
     }
-    (problems, paths)
+    uses
+}
+
+/// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.
+fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usize) {
+    let uses = uses(folder);
+    let above = uses.iter().filter(|(module, name)| rank(name) > rank(module));
+    (above.map(|(module, name)| format!("{module} uses {name}")).collect(), uses.len())
+}
+
+/// Returns which module at the top of the command-line client uses which other one. A module includes those inside it.
+fn cli_edges() -> BTreeSet<(String, String)> {
+    let top = |path: &str| path.split("::").next().unwrap_or(path).to_owned();
+    let mut edges: BTreeSet<_> =
+        uses(CLI).iter().map(|(module, name)| (top(module), top(name))).collect();
+    edges.retain(|(user, used)| user != used);
+    assert!(edges.len() > 100, "only {} uses: the sources are not read", edges.len());
+    edges
 }
 
 #[test]
@@ -49,6 +67,37 @@ fn rows_know_no_message_and_neither_knows_the_catalog() {
     let (problems, paths) = upward_uses("storage-node/catalog/src", rank);
     assert!(paths > 100, "only {paths} paths: the sources are not read");
     assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
+fn the_cli_has_no_circle() {
+    let mut edges = cli_edges();
+    // A use is part of a circle only if another use leads to it, and another one leads on.
+    loop {
+        let before = edges.clone();
+        edges.retain(|(user, used)| {
+            before.iter().any(|(_, to)| to == user) && before.iter().any(|(from, _)| from == used)
+        });
+        if edges == before {
+            break;
+        }
+    }
+    assert!(edges.is_empty(), "these uses form circles: {edges:?}");
+}
+
+/// The head comment of a command's module begins with the command. What commands share has a module of its own.
+#[test]
+fn only_run_uses_the_commands_of_the_cli() {
+    let is_command = |module: &str| {
+        let file = super::root().join(CLI).join(module).with_extension("rs");
+        fs::read_to_string(file).unwrap().starts_with("//! `stator ")
+    };
+    let (of_run, others): (Vec<_>, Vec<_>) = cli_edges()
+        .into_iter()
+        .filter(|(_, used)| is_command(used))
+        .partition(|(user, _)| user == "run");
+    assert!(of_run.len() > 15, "only {} commands: they are not recognised", of_run.len());
+    assert!(others.is_empty(), "these modules use a command: {others:?}");
 }
 
 #[test]

@@ -10,8 +10,7 @@ use stator_model::table::{KeyType, VectorIndex};
 use stator_model::{AttributeValue, Item, item_size_bytes};
 
 use crate::output::say;
-use crate::table::{Description, Index};
-use crate::tables::skipped::is_vector_of;
+use crate::table::{Description, Index, is_vector_of};
 
 /// The items in which the spelling of timestamps is looked up.
 const SAMPLE_ITEMS: usize = 100;

@@ -9,10 +9,11 @@ use stator_model::{ErrorCode, Item, KeyAttribute, ScalarType};
 
 use super::expression::Placeholders;
 use super::file::Input;
-use super::{Request, print_item, shown, typed, whole_key, wire};
+use super::{Request, print_item, typed, whole_key, wire};
 use crate::config::{DeleteOptions, UpdateOptions};
+use crate::display::plain;
+use crate::exit_code::NO;
 use crate::output::say;
-use crate::run::NO;
 use crate::table::Table;
 
 /// A conditional write of one item.
@@ -82,7 +83,7 @@ impl<'a> Write<'a> {
         match client.change(operation, &Value::Object(request)).await {
             Err(error) if is_failed_condition(&error) => {
                 let which = if condition.is_some() { " that meets the condition" } else { "" };
-                say(&format!("{} has no item {}{which}", table.name, shown::plain(&key)));
+                say(&format!("{} has no item {}{which}", table.name, plain(&key)));
                 Ok(None)
             }
             answer => answer.map(Some),

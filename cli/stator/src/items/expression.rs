@@ -143,8 +143,8 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::shown::plain;
     use super::*;
+    use crate::display::plain;
 
     #[test]
     fn names_and_values_become_placeholders() {

@@ -2,24 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use stator_exchange::{write_plain_item, write_plain_value};
+use stator_exchange::write_plain_value;
 use stator_model::json::item_to_json;
 use stator_model::{AttributeValue, Item, KeyAttribute};
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::config::ItemOutput;
+use crate::display::plain;
 use crate::output::{GAP, grid, harmless, shortened};
 
 /// On a terminal, longer values are cut. Keys and numbers never are.
 const CELL_WIDTH_MAX: usize = 40;
 /// Each item may have other names, and each name would be a column in every row.
 const COLUMNS_MAX: usize = 200;
-
-pub(crate) fn plain(item: &Item) -> String {
-    let mut json = Vec::new();
-    write_plain_item(item, &mut json);
-    String::from_utf8_lossy(&json).into_owned()
-}
 
 /// One line of JSON.
 pub(super) fn line(item: &Item, output: ItemOutput) -> String {

@@ -14,8 +14,8 @@ use super::change::is_failed_condition;
 use super::listing::Listing;
 use super::no_item;
 use crate::config::SqlOptions;
+use crate::exit_code::NO;
 use crate::output::{counted, say};
-use crate::run::NO;
 use crate::table::Table;
 
 pub(crate) async fn sql(client: &Client, options: SqlOptions) -> Result<ExitCode> {

@@ -12,7 +12,7 @@ use stator_consumer::migration::{
     Ended, Metrics, Migration, Phase, Progress, ReadRate, progress as saved_progress,
 };
 use stator_kit::ops::{self, Readiness};
-use stator_kit::shutdown::{ShutdownSignal, Signals};
+use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
 use stator_kit::telemetry::{self, TelemetryArgs};
 use tokio::net::TcpListener;
@@ -24,7 +24,7 @@ use super::{command, source, state};
 use crate::config::{Connection, Invocation, MigrateOptions};
 use crate::output::{harmless, say};
 use crate::target::{Link, Target};
-use crate::{progress, wait};
+use crate::{exit_code, progress, wait};
 
 const DRAW_PERIOD: Duration = Duration::from_millis(100);
 /// Between two lines of progress, where no terminal shows it.
@@ -44,7 +44,7 @@ pub(crate) async fn run(
     };
     let (finish_command, mut link) = tokio::select! {
         biased;
-        signal = signals.next() => return Ok(exit_code(signal)),
+        signal = signals.next() => return Ok(exit_code::of_signal(signal)),
         connected = Box::pin(connect) => connected?,
     };
     let migration = migration(options, &link, &tasks)?;
@@ -54,7 +54,7 @@ pub(crate) async fn run(
         let answered = Box::pin(wait_for_databases(&migration, options, &readiness));
         tokio::select! {
             biased;
-            signal = signals.next() => return Ok(exit_code(signal)),
+            signal = signals.next() => return Ok(exit_code::of_signal(signal)),
             answered = link.route.as_long_as_open(answered) => answered?,
         }
     }
@@ -71,7 +71,7 @@ pub(crate) async fn run(
         let work = link.route.as_long_as_open(Box::pin(migration.run(stop.clone())));
         tokio::select! {
             biased;
-            second = stop_at_signal => return Ok(exit_code(second)),
+            second = stop_at_signal => return Ok(exit_code::of_signal(second)),
             failure = tasks.failed() => return Err(failure.into()),
             outcome = work => outcome,
             never = show(&progress, &finish_command) => match never {},
@@ -85,7 +85,7 @@ pub(crate) async fn run(
         }
         Ok(Ended::Stopped) => {
             say("stopped; to continue, repeat the command");
-            return Ok(signal.map_or(ExitCode::FAILURE, exit_code));
+            return Ok(signal.map_or(ExitCode::FAILURE, exit_code::of_signal));
         }
         Err(error) if last.phase == Phase::Failed && options.stay => {
             say(&format!("error: {error:#}"));
@@ -201,12 +201,4 @@ async fn show(progress: &watch::Receiver<Progress>, finish_command: &str) -> Inf
         }
         sleep(DRAW_PERIOD).await;
     }
-}
-
-/// Not 0: a script must not start the application after a migration that was stopped.
-fn exit_code(signal: ShutdownSignal) -> ExitCode {
-    ExitCode::from(match signal {
-        ShutdownSignal::Interrupt => 128 + 2,
-        ShutdownSignal::Terminate => 128 + 15,
-    })
 }

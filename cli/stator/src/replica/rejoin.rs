@@ -8,7 +8,8 @@ use stator_admin_api::text::counted;
 use stator_admin_api::{RejoinPreview, RejoinPreviewRequest};
 use stator_client::{CallError, Client};
 
-use super::{segment, table_status};
+use crate::global_tables::table_status;
+use crate::name::segment;
 use crate::output::{harmless, print, say};
 use crate::progress;
 

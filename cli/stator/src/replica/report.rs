@@ -1,24 +1,21 @@
-//! `stator replica status`, and the part of `stator status` about global tables.
+//! `stator replica status`.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use stator_admin_api::{
-    Action, Finding, GlobalTableStatus, LinkState, LocalReplicaState, ReplicaLinkStatus, Severity,
-};
+use stator_admin_api::{GlobalTableStatus, LinkState, LocalReplicaState, ReplicaLinkStatus};
 use stator_client::Client;
 use tokio::time::{Instant, sleep};
 
-use super::{LOOK_EVERY, status};
+use super::LOOK_EVERY;
 use crate::config::Output;
-use crate::output::{grid, harmless, print, print_json, say};
-use crate::run::NO;
+use crate::exit_code::NO;
+use crate::global_tables::{findings, status, text};
+use crate::output::{harmless, print, print_json, say};
 
-const LAG_SECONDS_MAX: f64 = 60.0;
 /// An idle link confirms within this time that it has caught up. A shorter wait cannot expect that.
 const CONFIRMED_WITHIN_SECONDS: u32 = 10;
-const MANUAL: &str = "see docs/how-to/region-failure.md";
 
 /// The exit code is 3 unless all links are active and nothing is wrong. After a wait, they must also have the changes from before it.
 pub(super) async fn show(
@@ -70,68 +67,6 @@ fn is_healthy(table: &GlobalTableStatus) -> bool {
 /// Whether the link has applied everything that its Region had `ago`. Release 0.3 does not say, and counts as yes.
 fn has_changes_from(link: &ReplicaLinkStatus, ago: Duration) -> bool {
     link.caught_up_seconds.is_none_or(|seconds| seconds <= ago.as_secs_f64())
-}
-
-/// Returns a row for each link. `None` without a replica.
-pub(crate) fn text(tables: &[GlobalTableStatus]) -> Option<String> {
-    let seconds = |seconds: Option<f64>, unit| {
-        seconds.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds:.1} {unit}"))
-    };
-    let mut rows = Vec::new();
-    for table in tables {
-        rows.extend(table.replicas.iter().map(|link| {
-            [
-                harmless(&table.name),
-                harmless(&link.region),
-                format!("{:?}", link.state),
-                seconds(link.lag_seconds, "s"),
-                seconds(link.last_contact_seconds, "s ago"),
-            ]
-        }));
-    }
-    (!rows.is_empty())
-        .then(|| grid(&["GLOBAL TABLE", "REGION", "STATE", "LAG", "LAST CONTACT"], rows))
-}
-
-/// Returns what is wrong with the replicas and their links, and what clients cannot do meanwhile.
-pub(crate) fn findings(tables: &[GlobalTableStatus]) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for table in tables {
-        let limit = match table.state {
-            LocalReplicaState::Copying => Some("it serves no items until its copy is complete"),
-            LocalReplicaState::Outdated | LocalReplicaState::Rejoining => {
-                Some("it refuses updates and conditional writes until it has rejoined")
-            }
-            LocalReplicaState::Leaving => Some("it is leaving its global table"),
-            _ => None,
-        };
-        let of_links = table.replicas.iter().filter_map(|link| {
-            let lag = link.lag_seconds.filter(|lag| *lag > LAG_SECONDS_MAX);
-            link.problem
-                .clone()
-                .or_else(|| Some(format!("it is {:.0} s behind {}", lag?, link.region)))
-        });
-        let mut problems = Vec::from_iter(table.problem.clone().into_iter().chain(of_links));
-        problems.dedup();
-        let what = |problem: &str| format!("global table {}: {problem}", table.name);
-        let remedy = format!("{}; {MANUAL}", limit.unwrap_or("local requests still work"));
-        found.extend(
-            problems.iter().map(|problem| Severity::Warning.finding(what(problem), &remedy)),
-        );
-        let progress = limit.filter(|_| problems.is_empty());
-        found.extend(
-            progress.map(|limit| Severity::Note.finding(what(limit), "wait").with(Action::Wait)),
-        );
-    }
-    found
-}
-
-/// Returns the finding about an unfinished rotation of the authority, which is at `step`.
-pub(crate) fn rotation_finding(step: &str) -> Finding {
-    Severity::Warning.finding(
-        format!("the old authority for replication is still trusted: {step}"),
-        "the rotation ends by itself when all paired Regions answer",
-    )
 }
 
 #[cfg(test)]

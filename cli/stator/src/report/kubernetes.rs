@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 
 use super::{Contents, file_name, redact};
 use crate::kube::{Installation, Object};
-use crate::status::Objects;
+use crate::overview::Objects;
 
 /// What the operator makes beside pods.
 const CHILDREN: &str = "statefulsets,services,persistentvolumeclaims,poddisruptionbudgets";

@@ -7,15 +7,14 @@ use serde_json::{Value, json};
 use stator_client::Client;
 use stator_kit::task::TaskOwner;
 use stator_model::ErrorCode;
-use stator_model::table::IndexStatus;
 
 use super::requests::{self, Step};
 use super::skipped;
 use crate::config::{CreateTableOptions, DeleteTableOptions, UpdateTableOptions};
 use crate::output::{harmless, say};
-use crate::table::{Description, describe, describe_or_explain};
+use crate::table::{describe, describe_or_explain, replication_problem};
 use crate::target::Link;
-use crate::{confirm, replica, wait};
+use crate::{confirm, global_tables, wait};
 
 pub(crate) async fn create(client: &Client, options: CreateTableOptions) -> Result<ExitCode> {
     run_steps(client, &options.table, requests::create(&options)?).await
@@ -73,15 +72,9 @@ pub(crate) async fn delete(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns why changes do not pass between a described table and one of its replicas.
-fn replication_problem(described: &Value) -> Option<&str> {
-    let replicas = described.get("Replicas")?.as_array()?;
-    replicas.iter().find_map(|replica| replica.get("ReplicaStatusDescription")?.as_str())
-}
-
 /// Fails if a deleted replica cannot hand its writes to the other Regions.
 async fn check_draining(link: &Link, table: &str, described: &Value) -> Result<()> {
-    let problem = match replica::table_status(&link.admin, table).await {
+    let problem = match global_tables::table_status(&link.admin, table).await {
         Ok(status) => status.and_then(|status| status.problem),
         Err(_) => replication_problem(described)
             .map(|problem| format!("{problem}; see `stator replica status {table}`")),
@@ -89,29 +82,10 @@ async fn check_draining(link: &Link, table: &str, described: &Value) -> Result<(
     problem.map_or(Ok(()), |problem| bail!("the table stays DELETING: {}", harmless(&problem)))
 }
 
-/// Also waits for the table's global indexes. A replica that only a person or another Region can make active ends the wait.
-pub(crate) async fn wait_until_active(client: &Client, table: &str) -> Result<()> {
-    let is_active = async || {
-        let described = describe_or_explain(client, table).await?;
-        let table = Description::read(&described)?;
-        table.check_accessible()?;
-        let indexes = table.indexes().filter_map(|index| index.index_status.as_ref());
-        let held_up = replication_problem(&described).filter(|_| table.table_status == "UPDATING");
-        let is_done = indexes.into_iter().all(|status| status == "ACTIVE")
-            && table.vector_indexes.iter().all(|index| index.index_status == IndexStatus::Active)
-            && (table.table_status == "ACTIVE" || held_up.is_some());
-        if let Some(problem) = held_up.filter(|_| is_done) {
-            say(&format!("the table stays UPDATING: {}", harmless(problem)));
-        }
-        Ok(is_done)
-    };
-    wait::until(&format!("table {table} is active"), is_active).await
-}
-
 async fn run_steps(client: &Client, table: &str, steps: Vec<Step>) -> Result<ExitCode> {
     for Step { operation, request, done } in steps {
         client.change(operation, &request).await?;
-        wait_until_active(client, table).await?;
+        wait::until_active(client, table).await?;
         say(&done);
     }
     Ok(ExitCode::SUCCESS)

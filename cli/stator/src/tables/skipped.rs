@@ -3,19 +3,14 @@
 use anyhow::Result;
 use stator_client::Client;
 use stator_consumer::migration::{Scan, Segment};
+use stator_model::Item;
 use stator_model::table::{SearchSchemaElementType, VectorIndex};
-use stator_model::{AttributeValue, Item};
 
 use crate::output::counted;
+use crate::table::is_vector_of;
 
 /// A page has up to a megabyte.
 const PAGES_MAX: usize = 10;
-
-/// Whether the index takes the value of its vector attribute.
-pub(crate) fn is_vector_of(index: &VectorIndex, value: &AttributeValue) -> bool {
-    matches!(value, AttributeValue::L(numbers)
-        if numbers.len() == usize::from(index.dimensions) && numbers.iter().all(|it| it.to_f32().is_some()))
-}
 
 /// Returns a sentence on the items that the index skips, by the first pages of a scan. `None` if it skips none of them.
 pub(super) async fn note(

@@ -13,8 +13,8 @@ use stator_model::ErrorCode;
 
 use super::{PREFIX, arguments, now};
 use crate::config::{Output, TriggerName};
+use crate::exit_code::NO;
 use crate::output::{counted, grid, harmless, print, print_json};
-use crate::run::NO;
 
 /// Workers write the status at least every 10 seconds.
 const REPORT_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);

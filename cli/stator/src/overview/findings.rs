@@ -21,8 +21,8 @@ pub(super) fn of(seen: &Seen, commands: &Commands) -> Vec<Finding> {
         })),
     }
     found.extend(seen.metrics.iter().flat_map(|all| &all.caches).filter_map(of_denied_lease));
-    found.extend(crate::replica::findings(&seen.global_tables));
-    found.extend(seen.rotation.as_deref().map(crate::replica::rotation_finding));
+    found.extend(crate::global_tables::findings(&seen.global_tables));
+    found.extend(seen.rotation.as_deref().map(crate::global_tables::rotation_finding));
     found.sort_by_key(|finding| finding.severity);
     found
 }

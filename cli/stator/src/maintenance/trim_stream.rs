@@ -13,10 +13,10 @@ use stator_kit::task::TaskOwner;
 
 use crate::config::TrimStreamOptions;
 use crate::confirm;
+use crate::name::segment;
 use crate::output::{grid, print};
-use crate::replica::segment;
 
-pub(crate) async fn run(
+pub(super) async fn run(
     admin: &Client,
     options: TrimStreamOptions,
     tasks: &TaskOwner,

@@ -47,7 +47,7 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], details: Details) -> String 
             false => grid(&heading, seen.cached_tables().into_iter().map(cached_table_row)),
         });
     }
-    parts.extend(crate::replica::text(&seen.global_tables));
+    parts.extend(crate::global_tables::text(&seen.global_tables));
     if !findings.is_empty() {
         parts.push(findings.iter().map(finding).collect());
     }

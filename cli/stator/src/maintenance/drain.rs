@@ -9,10 +9,10 @@ use stator_client::maintenance::nodes::{self, Departure};
 use stator_client::{Client, RetryPolicy};
 use tokio::time::{Instant, sleep};
 
+use super::{cluster_of, require_node};
 use crate::config::DrainOptions;
-use crate::maintenance::{cluster_of, require_node};
 use crate::output::{counted, print, say};
-use crate::status::groups_led_by;
+use crate::overview::groups_led_by;
 use crate::target::Target;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

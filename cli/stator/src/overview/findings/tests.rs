@@ -5,7 +5,7 @@ use stator_admin_api::{MetricsResponse, NodeStatus, ProcessMetrics};
 use super::Severity::{Error, Note, Warning};
 use super::*;
 use crate::kube::Object;
-use crate::status::Objects;
+use crate::overview::Objects;
 
 /// Three healthy nodes `a`, `b` and `c` with two groups, and then these members in place of the usual ones.
 fn seen(changes: &[(&str, Value)]) -> Seen {
