@@ -41,7 +41,7 @@ impl Bandwidth {
         match bytes {
             Some(bytes) => {
                 if bytes > SMALL_BYTES_MAX {
-                    self.page.delegated(bytes, took);
+                    self.page.carried(bytes, took);
                 }
                 self.page_timeout =
                     (took * 3).max(self.page_timeout / 2).clamp(TIMEOUT_MIN, TIMEOUT_MAX);

@@ -118,7 +118,7 @@ impl GlobalTables {
     pub async fn serve_as_delegate(&self, ask: CarryAsk) -> Result<DataAnswer, Refusal> {
         let answer = match ask {
             CarryAsk::Fetch(id, call) => {
-                self.fetch_and_keep(id, call).await.map(DataAnswer::Delegated)
+                self.fetch_and_keep(id, call).await.map(DataAnswer::Carried)
             }
             CarryAsk::Apply(id, name, storage_id) => {
                 let table = self

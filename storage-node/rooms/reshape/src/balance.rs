@@ -80,7 +80,7 @@ struct Part<'a> {
 }
 
 /// Returns the reshapes to begin now, each with its table.
-pub fn reshapes<'a>(
+pub fn desired_reshapes<'a>(
     state: &'a CatalogState,
     seen: Seen<'_>,
 ) -> Vec<(&'a Arc<Table>, DesiredReshape)> {
