@@ -13,15 +13,19 @@ mod item;
 mod ledger;
 mod mapper;
 mod model;
+mod pgbench;
 mod request;
 mod stream;
+mod zipfian;
 
 pub use application::{Application, Client, Settings, Workload};
 pub use caller::Totals;
 pub use endpoint::{Endpoint, Failure, Outcome, Pending};
 pub use item::{Attribute, Item, Key};
 pub use model::{Change, Model, run_at_once};
+pub use pgbench::{PgbenchError, PgbenchReport};
 pub use request::Request;
+pub use zipfian::Zipfian;
 
 #[cfg(test)]
 mod tests;
