@@ -16,6 +16,8 @@ mod backup;
 mod cache;
 #[path = "bench/cache_costs.rs"]
 mod cache_costs;
+#[path = "bench/chart.rs"]
+mod chart;
 #[path = "bench/comparison.rs"]
 mod comparison;
 #[path = "bench/contention.rs"]
@@ -40,6 +42,8 @@ mod overload;
 mod page;
 #[path = "bench/pool.rs"]
 mod pool;
+#[path = "bench/postgres.rs"]
+mod postgres;
 #[path = "bench/processors.rs"]
 mod processors;
 #[path = "bench/reads.rs"]
@@ -147,6 +151,14 @@ pub(crate) struct Options {
     /// Adds rows for three nodes of the build in this folder.
     #[arg(long, requires = "etcd")]
     baseline_dir: Option<PathBuf>,
+    /// Instead of all rows, compares three nodes with the PostgreSQL, 15 or later, whose programs are in this folder. If root runs
+    /// the benchmark, the user `nobody` must be able to run them.
+    #[arg(long, value_name = "BINDIR")]
+    #[arg(conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "latency"])]
+    postgres: Option<PathBuf>,
+    /// With `--postgres`, also draws the rates into this SVG file.
+    #[arg(long, value_name = "FILE", requires = "postgres")]
+    chart: Option<PathBuf>,
     /// Instead of all rows, measures latency at a fixed rate on a table with this many items.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "only"])]
     latency: Option<u64>,
@@ -234,6 +246,9 @@ fn main() -> Result<()> {
     if let Some(etcd) = &options.etcd {
         let run = if options.steady { steady::run } else { comparison::run };
         return run(&runtime, &options, etcd);
+    }
+    if let Some(programs) = &options.postgres {
+        return postgres::run(&runtime, &options, programs);
     }
     if let Some(items) = options.latency {
         return latency::run(&runtime, &options, items);

@@ -11,9 +11,10 @@ use crate::process::{
     run as run_command, target_directory, workspace_root,
 };
 use crate::setup::{Needed, packages};
-use crate::{dependency_cache, python};
+use crate::{conda, dependency_cache, python};
 
 const PAGE: &str = "docs/internals/benchmarks.md";
+const POSTGRESQL: &str = "postgresql=18.6";
 
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
@@ -46,6 +47,9 @@ pub(crate) struct Options {
     /// For `etcd`, a program that does the least that a replicated write must do. Processor times are also given as multiples of its.
     #[arg(long, value_name = "PROGRAM")]
     floor: Option<PathBuf>,
+    /// For `postgres`, also draw the rates into this SVG file.
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     /// Measure the programs as they are shipped, with optimisation of the whole program. Their build takes far longer.
     #[arg(long)]
     release: bool,
@@ -88,6 +92,8 @@ enum Subject {
     Contention,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
     Etcd,
+    /// Three nodes beside PostgreSQL with two standbys: writes, reads, YCSB and the application workloads. It needs micromamba.
+    Postgres,
     /// Percentiles at a fixed rate, through a backup and a split.
     Latency,
     /// Percentiles beside etcd at a fixed rate of new items, and with backups and splits.
@@ -106,11 +112,13 @@ enum Subject {
     Layers,
 }
 
-pub(crate) fn run(options: &Options) -> Result<()> {
+/// Fails if the subject does not take one of the flags, or lacks a tool.
+fn validate(options: &Options) -> Result<()> {
     let has_rows = matches!(
         options.subject,
         None | Some(
             Subject::Etcd
+                | Subject::Postgres
                 | Subject::Redis
                 | Subject::Workloads
                 | Subject::Overload
@@ -120,6 +128,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
     let is_etcd = matches!(options.subject, Some(Subject::Etcd));
     ensure!(is_etcd || options.floor.is_none(), "only the subject etcd takes --floor");
+    let is_postgres = matches!(options.subject, Some(Subject::Postgres));
+    ensure!(is_postgres || options.chart.is_none(), "only the subject postgres takes --chart");
+    if is_postgres && !options.build_only { require(&["micromamba"]) } else { Ok(()) }
+}
+
+pub(crate) fn run(options: &Options) -> Result<()> {
+    validate(options)?;
     build(options.profile())?;
     if options.build_only {
         return Ok(());
@@ -144,9 +159,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(floor) = &options.floor {
         bench.arg("--floor").arg(floor);
     }
+    if let Some(chart) = &options.chart {
+        bench.arg("--chart").arg(chart);
+    }
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
+        (_, Some(Subject::Postgres)) => return beside_postgres(&mut bench),
         (_, Some(Subject::Redis)) => bench.arg("--redis"),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
@@ -199,6 +218,18 @@ fn etcd() -> Result<PathBuf> {
         )
     })?;
     Ok(folder.join("etcd"))
+}
+
+/// Installs PostgreSQL for this run only. Under root its servers run as `nobody`, who cannot reach root's cache folder.
+fn beside_postgres(bench: &mut Command) -> Result<()> {
+    let folder = std::env::temp_dir().join(format!("stator-postgresql-{}", std::process::id()));
+    // This fails if another user has prepared the folder.
+    std::fs::create_dir(&folder)?;
+    let prefix = folder.join("prefix");
+    let result = conda::install_into(&prefix, POSTGRESQL)
+        .and_then(|()| run_command(bench.arg("--postgres").arg(prefix.join("bin"))));
+    std::fs::remove_dir_all(&folder)?;
+    result
 }
 
 fn vectors(options: &Options) -> Result<()> {

@@ -10,13 +10,18 @@ use crate::process::{cached, cargo, on_path, run};
 /// Installs a package of conda-forge, such as `name=1.2`, and returns the folder with its programs.
 pub(crate) fn install(package: &str) -> Result<PathBuf> {
     let prefix = cached(&format!("conda-{}", package.replace('=', "-")), |prefix| {
-        run(Command::new("micromamba")
-            .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
-            .arg("--prefix")
-            .arg(prefix)
-            .arg(package))
+        install_into(prefix, package)
     })?;
     Ok(prefix.join("bin"))
+}
+
+/// Installs a package of conda-forge into a folder that is absent. Its programs are in `bin` there.
+pub(crate) fn install_into(prefix: &Path, package: &str) -> Result<()> {
+    run(Command::new("micromamba")
+        .args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"])
+        .arg("--prefix")
+        .arg(prefix)
+        .arg(package))
 }
 
 /// Installs a subcommand of cargo, whose crate, package and program have the same name. Returns the program.

@@ -90,16 +90,51 @@ pub(crate) fn fsync_time(folder: &Path) -> Result<Duration> {
 
 /// The processor time that a process has used, in steps of 10 ms.
 pub(crate) fn processor_time(process: u32) -> Result<Duration> {
-    /// Ticks a second of the clock in which Linux counts it (`USER_HZ`).
-    const TICK: Duration = Duration::from_millis(10);
-    let stat =
-        std::fs::read_to_string(format!("/proc/{process}/stat")).context("the process is gone")?;
-    // The name is in parentheses and may contain spaces. `utime` and `stime` are the 12th and 13th field after it.
-    let (_, fields) = stat.rsplit_once(')').context("no name")?;
-    let fields = fields.split_ascii_whitespace().skip(11).take(2);
-    let ticks: u32 =
-        fields.map(str::parse::<u32>).sum::<Result<_, _>>().context("no processor time")?;
-    Ok(TICK * ticks)
+    Ok(ProcessStat::read(process)?.own)
+}
+
+/// The processor time of a process and of all its children, including those that have ended.
+pub(crate) fn family_processor_time(parent: u32) -> Result<Duration> {
+    // When the parent reaps a child, the child's time moves to the parent. A pass that overlaps with that could miss it.
+    for _ in 0..100 {
+        let before = ProcessStat::read(parent)?;
+        let living: Duration = std::fs::read_dir("/proc")?
+            .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+            .filter_map(|process| ProcessStat::read(process).ok())
+            .filter(|stat| stat.parent == parent)
+            .map(|stat| stat.own + stat.reaped)
+            .sum();
+        if ProcessStat::read(parent)?.reaped == before.reaped {
+            return Ok(before.own + before.reaped + living);
+        }
+    }
+    anyhow::bail!("the children of process {parent} keep ending")
+}
+
+/// A part of `/proc/PID/stat`.
+struct ProcessStat {
+    parent: u32,
+    own: Duration,
+    /// The processor time of the children that the process has waited for.
+    reaped: Duration,
+}
+
+impl ProcessStat {
+    fn read(process: u32) -> Result<Self> {
+        /// The step of the clock in which Linux counts processor time (`USER_HZ`).
+        const TICK: Duration = Duration::from_millis(10);
+        let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))
+            .context("the process is gone")?;
+        // The name is the second field. It is in parentheses and may contain spaces.
+        let (_, rest) = stat.rsplit_once(')').context("no name")?;
+        // Counts from 1, as proc(5) does.
+        let field = |number: usize| {
+            let text = rest.split_ascii_whitespace().nth(number - 3).context("too few fields")?;
+            text.parse::<u32>().context("not a number")
+        };
+        let (own, reaped) = (field(14)? + field(15)?, field(16)? + field(17)?);
+        Ok(Self { parent: field(4)?, own: TICK * own, reaped: TICK * reaped })
+    }
 }
 
 /// How often the threads that a process has now have left a processor.

@@ -426,7 +426,7 @@ impl Drop for Servers {
     }
 }
 
-fn free_ports(count: usize) -> Result<Vec<u16>> {
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners: Vec<_> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0").context("no free port"))
         .collect::<Result<_>>()?;

@@ -23,18 +23,23 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         let servers = Servers::start_plain(&options.bin_dir, folder.path(), 3).await?;
         let nodes = Nodes::new(servers.stores().map(Endpoint::client).collect());
         for clients in [1, CONNECTIONS_MAX] {
-            let usual = Settings::new(workload, clients as u64);
-            let items = match workload {
-                Workload::Transfers => usual.items,
-                // Otherwise the clients would mostly wait for their new tables.
-                Workload::Series => 50_000 * clients,
-                _ => usual.items * clients,
-            };
-            let figures = measure(&nodes, Settings { clients, items, ..usual }, options).await?;
+            let figures = measure(&nodes, settings(workload, clients), options).await?;
             println!("| {} | {clients} | {figures} |", workload.name());
         }
     }
     Ok(())
+}
+
+/// Returns the size at which a workload is measured with this many clients.
+pub(crate) fn settings(workload: Workload, clients: usize) -> Settings {
+    let usual = Settings::new(workload, clients as u64);
+    let items = match workload {
+        Workload::Transfers => usual.items,
+        // Otherwise the clients would mostly wait for their new tables.
+        Workload::Series => 50_000 * clients,
+        _ => usual.items * clients,
+    };
+    Settings { clients, items, ..usual }
 }
 
 /// Returns the cells of a row. Each rate is the median of the rounds, after one round of warm-up.

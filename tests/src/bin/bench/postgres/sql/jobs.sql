@@ -1,0 +1,19 @@
+-- A job queue for each client. One statement polls and claims.
+
+-- name: setup
+CREATE TABLE jobs (queue bigint, id bigserial, worker text, doc jsonb NOT NULL, PRIMARY KEY (queue, id));
+INSERT INTO jobs (queue, doc)
+SELECT queue, :'document' FROM generate_series(0, :clients - 1) queue, generate_series(1, :items);
+ANALYZE jobs;
+
+-- name: job
+INSERT INTO jobs (queue, doc) VALUES (:client_id, :document);
+UPDATE jobs SET worker = 'worker-' || :client_id
+WHERE (queue, id) = (
+    SELECT queue, id FROM jobs WHERE queue = :client_id AND worker IS NULL
+    ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED
+) RETURNING * \gset
+DELETE FROM jobs WHERE queue = :queue AND id = :id AND worker = :worker RETURNING id \gset
+
+-- name: check
+SELECT count(*) = :clients * :items AND count(worker) = 0 FROM jobs;
