@@ -75,7 +75,7 @@ impl Membership {
                 let used_bytes =
                     disk.size_bytes.saturating_sub(disk.free_bytes).min(twice_the_engine);
                 let node = ObservedNode {
-                    has_capacity: !disk.is_short,
+                    has_space: !disk.is_short,
                     spare_bytes: disk.usable_bytes(),
                     replica_bytes: used_bytes / u64::from(report.node.replicas.max(1)),
                     holds: report.holds,

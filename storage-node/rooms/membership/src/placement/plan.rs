@@ -60,7 +60,7 @@ pub struct Observed {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ObservedNode {
     /// Whether its disk has space for more.
-    pub(crate) has_capacity: bool,
+    pub(crate) has_space: bool,
     /// Bytes of its disk that are free beyond the reserve, and bytes in use for each of its replicas. Zero if it has no disk.
     pub(crate) spare_bytes: u64,
     pub(crate) replica_bytes: u64,
@@ -95,7 +95,7 @@ impl Observed {
     /// Returns the best case: all nodes but the `lost` ones are ready, and every group has the
     /// catalog's voters. If even that yields no assignment, the caller need not poll the nodes.
     pub fn at_best(state: &CatalogState, lost: BTreeSet<NodeId>) -> Self {
-        let node = ObservedNode { has_capacity: true, ..ObservedNode::default() };
+        let node = ObservedNode { has_space: true, ..ObservedNode::default() };
         let ready = state.nodes.keys().filter(|id| !lost.contains(id));
         let voters = |row: &GroupRow| (row.group_id, row.voters.iter().copied().collect());
         Self {
