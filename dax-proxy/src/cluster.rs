@@ -122,11 +122,10 @@ impl Cluster {
     pub(crate) fn new(parts: ClusterParts) -> Arc<Self> {
         let ClusterParts { me, mut peers, sessions, caches, transport, random, tasks } = parts;
         peers.retain(|peer| peer.name != me.name);
-        let names = peers.iter().map(|peer| peer.name.clone()).collect();
         #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
         let process = random.next_u128() as u64;
         Arc::new(Self {
-            candidate: Mutex::new(Candidate::new(me.name.clone(), names, process)),
+            candidate: Mutex::new(Candidate::new(me.name.clone(), process)),
             me,
             peers,
             role: Role::none(Instant::now()),
@@ -151,7 +150,6 @@ impl Cluster {
                     biased;
                     () = cluster.elect(store.as_ref()) => {}
                     () = cluster.gather_promises() => {}
-                    () = cluster.probe_doubted() => {}
                 },
             }
         });

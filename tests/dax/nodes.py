@@ -144,7 +144,7 @@ class ApiServer:
         return self.lease["spec"]["holderIdentity"] if self.lease else ""
 
     def listed(self, annotation):
-        """The names in a list of the Lease: `in-sync`, `vouchers` or `doubted`."""
+        """The names in a list of the Lease: `in-sync` or `vouchers`."""
         annotations = self.lease["metadata"].get("annotations", {}) if self.lease else {}
         return [entry.partition("=")[0] for entry in annotations.get(f"stator.dev/{annotation}", "").split(",") if entry]
 
@@ -211,9 +211,9 @@ class Nodes:
             cache.wait_until_ready()
 
     def wait_until_in_sync(self):
-        """Until every cache node but the primary may take its place at once, and none is taken for an older release."""
+        """Until every cache node but the primary may take its place at once."""
         deadline = time.monotonic() + conformance.START_SECONDS
-        while len(self.api.listed("vouchers")) < len(NODES) - 1 or self.api.listed("doubted"):
+        while len(self.api.listed("vouchers")) < len(NODES) - 1:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"not all replicas vouch: {self.api.lease}")
             time.sleep(0.02)

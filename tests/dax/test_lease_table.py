@@ -50,7 +50,7 @@ def wait_for_vouchers(direct: BaseClient) -> None:
     def both_vouch() -> bool:
         item = direct.get_item(TableName=LEASES, Key={"pk": {"S": "cache"}}, ConsistentRead=True)["Item"]
         record = json.loads(item["record"]["S"])
-        return not record["doubted"] and len(record["vouchers"]) == 2
+        return len(record["vouchers"]) == 2
 
     until("two vouchers", both_vouch)
 

@@ -4,9 +4,6 @@
 //! replicas that repeatedly promise not to take over for [`PROMISE`]. The holder serves only while the promises of all vouchers
 //! are valid ([`Mandate`]). So a voucher may take over as soon as its own promise has expired ([`Candidate`]).
 //!
-//! Nodes of release 0.3 make no promises, and take any lease that has not changed for [`FORMER_DURATION`]. A peer that may run
-//! 0.3 is *doubted*. While a peer is doubted, the holder is *cautious*: it acts as if the lease had that shorter duration.
-//!
 //! This module defines the timing and the content of the lease. Its submodules make the decisions, without I/O or a clock.
 
 mod candidate;
@@ -22,7 +19,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 pub(super) use self::candidate::{Attempt, Candidate, Step};
-pub(super) use self::mandate::{DesiredLease, Mandate, Probe};
+pub(super) use self::mandate::Mandate;
 
 /// How long the lease must stay unchanged before a node that is not a voucher may take it.
 pub const DURATION: Duration = Duration::from_secs(15);
@@ -42,21 +39,12 @@ pub(super) const ROUND: Duration = Duration::from_millis(250);
 /// How long after a primary stops serving all session leases of its replicas have expired: their duration plus 10%.
 pub(super) const LEASES_OVER: Duration = Duration::from_millis(1_100);
 
-/// How long a lease that release 0.3 has written lasts without a renewal.
-const BRIEF_DURATION: Duration = Duration::from_millis(1_500);
-/// How long a lease of release f6d6e16 or earlier lasts. Releases up to 0.3 also assume this duration for a [`Term::Long`].
-const FORMER_DURATION: Duration = Duration::from_secs(2);
-/// How long a cautious holder serves after it has sent a renewal: 5% less than [`FORMER_DURATION`].
-const CAUTIOUS_TENURE: Duration = Duration::from_millis(1_900);
-/// How often a cautious holder renews the lease.
-const CAUTIOUS_RENEW_EVERY: Duration = Duration::from_millis(500);
-
 /// The content of the lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseRecord {
     /// The primary's peer name; empty if the last holder has released the lease.
     pub holder: String,
-    /// The random id of the holder's process; `None` if the holder has released the lease. Valid only in a [`Term::Long`].
+    /// The random id of the holder's process; `None` if the holder has released the lease. Valid only in a [`Term::Current`].
     pub process: Option<u64>,
     /// How often a node has taken the lease. It is the epoch of the primary.
     pub transitions: u64,
@@ -66,20 +54,15 @@ pub struct LeaseRecord {
     pub roster: Roster,
 }
 
-/// Which election rules the last writer of the lease follows.
-///
-/// Earlier releases preserve the fields that they do not know. So only the term tells whether those fields are current.
+/// Whether the last writer of the lease follows the rules of this module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Term {
-    /// No node has held this lease. It is new, or replaces a deleted lease whose holder may still serve.
+    /// It does not, so the process and the vouchers do not count. The lease is new, replaces a deleted lease whose holder may
+    /// still serve, or was left by a release before 0.4.
     #[default]
     Blank,
-    /// Release f6d6e16 or earlier.
-    Former,
-    /// Release 0.3.
-    Brief,
-    /// The rules of this module.
-    Long,
+    /// It does.
+    Current,
 }
 
 /// The other nodes, as the holder of the lease lists them.
@@ -88,10 +71,8 @@ pub struct Roster {
     /// Names of the replicas that have applied every acknowledged write. They keep their cache entries if they take over.
     /// The holder removes a replica from this list before it acknowledges a write without that replica.
     pub in_sync: Vec<String>,
-    /// The replicas that may take over as soon as their promise has expired. Valid only in a [`Term::Long`].
+    /// The replicas that may take over as soon as their promise has expired. Valid only in a [`Term::Current`].
     pub vouchers: BTreeSet<Voucher>,
-    /// Names of the peers that may run release 0.3. The next holder inherits them. Valid only in a [`Term::Long`].
-    pub doubted: BTreeSet<String>,
 }
 
 /// A replica that promises the holder not to take over, and in return may take over as soon as its promise has expired.
@@ -156,7 +137,7 @@ impl View {
             holder: record.holder.clone(),
             read_at: Some(read_at),
             in_sync: record.roster.in_sync.clone(),
-            wants_vouchers: record.term == Term::Long,
+            wants_vouchers: record.term == Term::Current,
         }
     }
 

@@ -8,8 +8,8 @@ use tracing::{debug, info, warn};
 
 use super::Cluster;
 use super::election::{
-    Attempt, CALL_TIMEOUT, DesiredLease, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND,
-    Step, View,
+    Attempt, CALL_TIMEOUT, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Roster, Step,
+    View,
 };
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
@@ -115,7 +115,7 @@ impl Cluster {
             Step::Write(attempt) => self.write_lease(store, attempt, removals).await,
             Step::Create => drop(within_timeout(store.write(LeaseRecord::default(), None)).await),
             Step::Keep => {
-                self.sessions.with_mandate(|mandate| mandate.listed(&desired.roster));
+                self.sessions.with_mandate(|mandate| mandate.listed(&desired));
                 self.sessions.listed(removals);
             }
             Step::Read | Step::Rest => {}
@@ -123,11 +123,11 @@ impl Cluster {
     }
 
     /// Returns the candidate's next step, the wanted roster, and how many removals from the in-sync list that roster includes.
-    fn next_step(&self, stands: bool) -> (Step, DesiredLease, u64) {
+    fn next_step(&self, stands: bool) -> (Step, Roster, u64) {
         let (in_sync, removals) = self.sessions.in_sync();
         self.heard_of(&in_sync);
         let desired =
-            self.sessions.with_mandate(|mandate| mandate.desired_lease(in_sync, Instant::now()));
+            self.sessions.with_mandate(|mandate| mandate.desired_roster(in_sync, Instant::now()));
         let step = self.candidate.lock().next(&desired, stands, Instant::now());
         (step, desired, removals)
     }
@@ -153,20 +153,14 @@ impl Cluster {
     }
 
     async fn write_lease(&self, store: &dyn LeaseStore, attempt: Attempt, removals: u64) {
-        let Attempt { record, version, is_renewal, is_in_sync } = attempt;
+        let Attempt { record, version, is_in_sync } = attempt;
         // The tenure counts from before the write is sent, so it starts before any other node can see the write and start its wait.
         let sent = Instant::now();
         let Some(Some(version)) = within_timeout(store.write(record.clone(), Some(version))).await
         else {
             return;
         };
-        self.sessions.with_mandate(|mandate| {
-            if !is_renewal {
-                record.roster.doubted.iter().for_each(|name| mandate.doubt(name, sent));
-            }
-            mandate.listed(&record.roster);
-            mandate.renewed(sent);
-        });
+        self.sessions.with_mandate(|mandate| mandate.listed(&record.roster));
         self.sessions.listed(removals);
         let epoch = record.transitions;
         let until = self.candidate.lock().written(record, version, sent);

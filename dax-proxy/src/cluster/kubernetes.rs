@@ -16,15 +16,13 @@ use super::election::{LeaseError, LeaseRecord, LeaseStore, Roster, Term, Voucher
 const IN_SYNC: &str = "stator.dev/in-sync";
 /// Annotation: the vouchers as `NAME=TOKEN`, separated by commas.
 const VOUCHERS: &str = "stator.dev/vouchers";
-/// Annotation: the names of the peers that may run release 0.3, separated by commas.
+/// Annotation: the peers that release 0.4 takes for release 0.3. This release empties it, so that no stale list is inherited.
 const DOUBTED: &str = "stator.dev/doubted";
 /// Annotation: the random id of the holder's process.
 const PROCESS: &str = "stator.dev/process";
 
-/// `leaseDurationSeconds` encodes the [`Term`], because every release overwrites that field.
-const BRIEF_SECONDS: i32 = 1;
-const FORMER_SECONDS: i32 = 2;
-const LONG_SECONDS: i32 = 15;
+/// `leaseDurationSeconds` encodes the [`Term`], because every release overwrites that field. Releases before 0.4 write 1 or 2.
+const CURRENT_SECONDS: i32 = 15;
 
 /// [`LeaseStore`] in the API server.
 pub struct KubernetesLease {
@@ -76,9 +74,7 @@ impl KubernetesLease {
             holder_identity: Some(record.holder.clone()),
             lease_duration_seconds: match record.term {
                 Term::Blank => None,
-                Term::Former => Some(FORMER_SECONDS),
-                Term::Brief => Some(BRIEF_SECONDS),
-                Term::Long => Some(LONG_SECONDS),
+                Term::Current => Some(CURRENT_SECONDS),
             },
             acquire_time: ours.and_then(|before| before.acquire_time).or_else(|| Some(now.clone())),
             renew_time: Some(now),
@@ -124,12 +120,12 @@ impl LeaseStore for KubernetesLease {
 }
 
 fn annotations_of(record: &LeaseRecord) -> [(&'static str, String); 4] {
-    let Roster { in_sync, vouchers, doubted } = &record.roster;
+    let Roster { in_sync, vouchers } = &record.roster;
     let vouchers = vouchers.iter().map(|Voucher { name, token }| format!("{name}={token}"));
     [
         (IN_SYNC, in_sync.join(",")),
         (VOUCHERS, vouchers.collect::<Vec<_>>().join(",")),
-        (DOUBTED, doubted.iter().cloned().collect::<Vec<_>>().join(",")),
+        (DOUBTED, String::new()),
         (PROCESS, record.process.map(|process| process.to_string()).unwrap_or_default()),
     ]
 }
@@ -149,10 +145,9 @@ fn record_of(lease: &Lease) -> LeaseRecord {
     let holder = spec.holder_identity.unwrap_or_default();
     LeaseRecord {
         term: match spec.lease_duration_seconds {
-            Some(BRIEF_SECONDS) => Term::Brief,
-            Some(FORMER_SECONDS) => Term::Former,
+            Some(1 | 2) => Term::Blank,
             None if holder.is_empty() => Term::Blank,
-            _ => Term::Long,
+            _ => Term::Current,
         },
         holder,
         process: annotation(PROCESS).parse().ok(),
@@ -160,11 +155,36 @@ fn record_of(lease: &Lease) -> LeaseRecord {
         roster: Roster {
             in_sync: list(IN_SYNC).map(ToOwned::to_owned).collect(),
             vouchers: list(VOUCHERS).filter_map(voucher).collect(),
-            doubted: list(DOUBTED).map(ToOwned::to_owned).collect(),
         },
     }
 }
 
 fn error(error: kube::Error) -> LeaseError {
     LeaseError(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn record(seconds: i32) -> LeaseRecord {
+        let annotations = json!({IN_SYNC: "b", VOUCHERS: "b=7", DOUBTED: "c", PROCESS: "1"});
+        let spec = json!({"holderIdentity": "a", "leaseDurationSeconds": seconds});
+        let lease = json!({"metadata": {"annotations": annotations}, "spec": spec});
+        record_of(&serde_json::from_value(lease).unwrap())
+    }
+
+    #[test]
+    fn a_lease_of_a_release_before_0_4_is_blank() {
+        let terms = [1, 2, 15].map(|seconds| record(seconds).term);
+        assert_eq!(terms, [Term::Blank, Term::Blank, Term::Current]);
+    }
+
+    #[test]
+    fn a_lease_of_release_0_4_keeps_its_annotations_and_loses_its_doubts() {
+        let expected = [(IN_SYNC, "b"), (VOUCHERS, "b=7"), (DOUBTED, ""), (PROCESS, "1")];
+        assert_eq!(annotations_of(&record(15)), expected.map(|(key, text)| (key, text.to_owned())));
+    }
 }

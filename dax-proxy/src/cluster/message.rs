@@ -99,7 +99,7 @@ impl Call for Join {
     type Answer = Admission;
 }
 
-/// A [`Join`] from a replica that follows the rules of [`super::election`]. After a plain `Join`, the holder doubts the sender.
+/// A [`Join`] to the holder of a lease. After a plain `Join`, a holder of release 0.4 would take the sender for release 0.3.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Enlist(pub(crate) Join);
 
@@ -121,14 +121,14 @@ impl Call for Vouch {
     type Answer = Option<u64>;
 }
 
-/// Asks a node for its election state. Release 0.3 does not support this call.
+/// Asks a node for its election state.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Hello;
 
 /// Answers [`Hello`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
-    /// Whether the node is stopping. Its next process may run another release.
+    /// Whether the node is stopping. Only release 0.4 reads it.
     pub(crate) is_stopping: bool,
     /// Whether it admits replicas now.
     pub(crate) is_holder: bool,

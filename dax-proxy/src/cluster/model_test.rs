@@ -3,7 +3,7 @@
 //! Three nodes run all code of a process but its sockets ([`node`]): the caches with their fences, the sessions, leases
 //! and election of [`super`], the operations and the client of the store. The connections between them are simulated.
 //! Messages are late, overtake each other and get lost, and links are cut ([`network`]). The API server is slow, stalls or
-//! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may be of release 0.3 ([`former`]).
+//! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may lack the calls that release 0.4 lacks ([`Release`]).
 //! The store executes requests that were given up ([`store`]). Processes die and come back, and entries are evicted.
 //! Time stands still while any task can run, so that minutes take a moment, and a run depends only on its seed.
 //!
@@ -21,7 +21,6 @@ compile_error!(
 
 mod api_server;
 mod elections;
-mod former;
 mod network;
 mod node;
 mod scenarios;
@@ -42,8 +41,7 @@ use stator_model::Operation;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::former::Release;
-use self::network::{Cut, Fault, Network};
+use self::network::{Cut, Fault, Network, Release};
 use self::node::Node;
 use self::store::{Store, Version, item};
 use crate::access::Sender;
@@ -90,12 +88,10 @@ enum Mistake {
     SilenceEndsALease,
     /// A restarted node takes over as a voucher, although it has forgotten the promise of its previous process.
     NamesAreProcesses,
-    /// A node that is cut off from its peers, and so no voucher, waits only as long for the lease as release 0.3 does.
+    /// A node that is cut off from its peers, and so no voucher, takes the lease for a released one.
     NobodyWaitsOutTheLease,
     /// A write of the lease whose outcome is unknown counts as done.
     UnknownWritesSucceed,
-    /// The primary mistakes a node of release 0.3 for one of the current release.
-    EveryPeerIsCurrent,
     /// A node takes a blank lease, although a peer still serves under the deleted one.
     BlankLeasesAreFree,
 }
@@ -402,8 +398,7 @@ impl World {
         match self.random.below(10) {
             0 | 1 => api.set_latency(self.random.jitter(Duration::from_millis(1_200))),
             2 | 3 => api.stall(self.random.jitter(Duration::from_secs(6))),
-            // Release 0.3 does not wait long enough for the holder of a deleted lease.
-            4 if self.releases == Release::CURRENT => api.delete(self.random.below(2) == 0),
+            4 => api.delete(self.random.below(2) == 0),
             _ => {}
         }
     }

@@ -152,7 +152,7 @@ impl PeerServer {
     ) -> Option<Vec<u8>> {
         let cluster = &self.cluster;
         Some(match path {
-            Join::PATH => encode(&cluster.answer_plain_join(read(body)?).await),
+            Join::PATH => encode(&cluster.answer_join(read(body)?).await),
             Enlist::PATH => encode(&cluster.answer_join(read::<Enlist>(body)?.0).await),
             Vouch::PATH => encode(&cluster.answer_vouch(&read(body)?)),
             Hello::PATH => encode(&read::<Hello>(body).map(|Hello| cluster.answer_hello())?),
@@ -188,14 +188,6 @@ impl PeerServer {
 }
 
 impl Cluster {
-    /// Answers a join that may come from release 0.3. Even a refused sender is doubted, because it can still take the lease.
-    async fn answer_plain_join(self: &Arc<Self>, join: Join) -> Admission {
-        if self.is_peer(&join.member.name) {
-            self.sessions.with_mandate(|mandate| mandate.doubt(&join.member.name, Instant::now()));
-        }
-        self.answer_join(join).await
-    }
-
     async fn answer_join(self: &Arc<Self>, join: Join) -> Admission {
         let Some(peer) = self.peers.iter().find(|peer| peer.name == join.member.name) else {
             warn!(name = join.member.name, "refused a node that is not a peer");

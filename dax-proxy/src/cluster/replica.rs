@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// Begins a session with the primary, and returns its answer, if any. `enlists` says that the primary supports [`Enlist`].
+    /// Begins a session with the primary, and returns its answer, if any. `enlists` says that the primary holds a lease: see [`Enlist`].
     async fn join(&self, primary: usize, enlists: bool) -> Option<Admission> {
         let peer = self.peers.get(primary)?;
         // Joining drops this node's entries. The lease may name a primary that has stepped down or restarted, so ask it first.

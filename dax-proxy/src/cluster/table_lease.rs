@@ -39,6 +39,7 @@ struct Stored {
     transitions: u64,
     in_sync: Vec<String>,
     vouchers: Vec<(String, u64)>,
+    /// Always empty.
     doubted: Vec<String>,
 }
 
@@ -151,29 +152,22 @@ impl LeaseStore for TableLease {
 
 fn encode(record: LeaseRecord) -> String {
     let LeaseRecord { holder, process, transitions, term, roster } = record;
-    let Roster { in_sync, vouchers, doubted } = roster;
+    let Roster { in_sync, vouchers } = roster;
     let vouchers = vouchers.into_iter().map(|Voucher { name, token }| (name, token)).collect();
-    let stored = Stored {
-        holder,
-        process,
-        transitions,
-        in_sync,
-        vouchers,
-        doubted: doubted.into_iter().collect(),
-    };
+    let stored = Stored { holder, process, transitions, in_sync, vouchers, doubted: Vec::new() };
     json!((term != Term::Blank).then_some(stored)).to_string()
 }
 
 /// No earlier release keeps a lease in a table, so one that is not blank has the current term.
 fn decode(text: &str) -> Option<LeaseRecord> {
-    let Some(Stored { holder, process, transitions, in_sync, vouchers, doubted }) =
+    let Some(Stored { holder, process, transitions, in_sync, vouchers, .. }) =
         serde_json::from_str(text).ok()?
     else {
         return Some(LeaseRecord::default());
     };
     let vouchers = vouchers.into_iter().map(|(name, token)| Voucher { name, token }).collect();
-    let roster = Roster { in_sync, vouchers, doubted: doubted.into_iter().collect() };
-    Some(LeaseRecord { holder, process, transitions, term: Term::Long, roster })
+    let roster = Roster { in_sync, vouchers };
+    Some(LeaseRecord { holder, process, transitions, term: Term::Current, roster })
 }
 
 #[cfg(test)]
@@ -182,11 +176,11 @@ mod tests {
 
     #[test]
     fn a_record_keeps_its_format() {
-        let text = r#"{"holder":"a","process":18446744073709551615,"transitions":2,"inSync":["b"],"vouchers":[["b",7]],"doubted":["c"]}"#;
+        let text = r#"{"holder":"a","process":18446744073709551615,"transitions":2,"inSync":["b"],"vouchers":[["b",7]],"doubted":[]}"#;
         let record = decode(text).unwrap();
         assert_eq!(
             (record.process, record.term, record.roster.vouchers.len()),
-            (Some(u64::MAX), Term::Long, 1)
+            (Some(u64::MAX), Term::Current, 1)
         );
         assert_eq!(encode(record).parse::<Value>().unwrap(), text.parse::<Value>().unwrap());
         assert_eq!(decode(&encode(LeaseRecord::default())), Some(LeaseRecord::default()));

@@ -1,23 +1,19 @@
-//! The election's calls between nodes: requests for promises, probes of a peer's release, and the search for a deleted lease's holder.
+//! The election's calls between nodes: requests for promises, and the search for a deleted lease's holder.
 
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use tracing::info;
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::election::{Probe, ROUND, View, Voucher};
+use super::Cluster;
+use super::election::{ROUND, View, Voucher};
 use super::message::{Greeting, Hello, Vouch};
 use super::peer::Peer;
 use super::transport::{PeerError, call};
-use super::{Cluster, PEER_TIMEOUT};
 
 /// The timeout of a request for a promise. It limits the requests in flight to four for each replica.
 const VOUCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The pause between two probes of a doubted peer.
-const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Requests promises from the replicas whenever this node holds the lease. It never returns.
@@ -37,26 +33,6 @@ impl Cluster {
                     questions.extend(asked.map(|peer| self.ask_to_vouch(peer)));
                 }
             }
-        }
-    }
-
-    /// Keeps probing the peers that may run release 0.3. Replicas probe too, because each may become the primary.
-    pub(super) async fn probe_doubted(&self) {
-        let mut before = Default::default();
-        loop {
-            let doubted = self.sessions.with_mandate(|mandate| mandate.doubted());
-            if doubted != before && self.is_holder() {
-                match doubted.is_empty() {
-                    true => info!("no peer can run release 0.3: hits outlast a slow API server"),
-                    false => {
-                        info!(?doubted, "peers may run release 0.3: hits need a fast API server")
-                    }
-                }
-                before = doubted.clone();
-            }
-            let peers = self.peers.iter().filter(|peer| doubted.contains(&peer.name));
-            join_all(peers.map(|peer| self.probe(peer))).await;
-            sleep(PROBE_PAUSE).await;
         }
     }
 
@@ -100,19 +76,5 @@ impl Cluster {
             let voucher = Voucher { name: peer.name.clone(), token };
             self.sessions.with_mandate(|mandate| mandate.vouched(voucher, asked));
         }
-    }
-
-    async fn probe(&self, peer: &Peer) {
-        let asked = Instant::now();
-        let probe = match call(self.transport.as_ref(), peer, &Hello, PEER_TIMEOUT).await {
-            Ok(Greeting { is_stopping: false, .. }) => Probe::Current,
-            // A replica in sync may be running, even if DNS does not resolve its name.
-            Err(PeerError::Absent) if !self.sessions.in_sync().0.contains(&peer.name) => {
-                Probe::Absent
-            }
-            Ok(_) | Err(_) => Probe::Unclear,
-        };
-        let now = Instant::now();
-        self.sessions.with_mandate(|mandate| mandate.probed(&peer.name, probe, asked, now));
     }
 }

@@ -237,7 +237,6 @@ impl Cluster {
         let (name, now) = (&goodbye.name, Instant::now());
         if self.is_peer(name) {
             self.last_heard.lock().insert(name.clone(), LastHeard::SaidGoodbye(now));
-            self.sessions.with_mandate(|mandate| mandate.doubt_successor(name, now));
             self.abandon_primary(|primary| primary == name);
         }
     }

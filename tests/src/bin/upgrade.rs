@@ -1,8 +1,8 @@
 //! Rolls nodes from one release to another and back under load, and checks every answer. `cargo xtask upgrade` runs it.
 //!
 //! Three storage nodes begin with the older programs. One after another they are replaced by the newer ones as
-//! `docs/how-to/upgrade.md` says, then by the older ones again, then by the newer ones for good. Then three cache nodes do the
-//! same. A request that an SDK with its default retries would have given up ends the run with an error. At the very end the
+//! `docs/how-to/upgrade.md` says, then by the older ones again, then by the newer ones for good. With `--caches`, three cache nodes
+//! then do the same. A request that an SDK with its default retries would have given up ends the run with an error. At the very end the
 //! formats are raised, also under load, after which no storage node can go back.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool")]
@@ -50,11 +50,14 @@ struct Options {
     /// Also rolls back and forward under the application workloads, which need the features of 0.4.
     #[arg(long)]
     applications: bool,
+    /// Also rolls cache nodes, which work only beside those of the last release.
+    #[arg(long)]
+    caches: bool,
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Options { old, new, applications } = Options::parse();
+    let Options { old, new, applications, caches } = Options::parse();
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let program = |folder: &Path| folder.join("storage-node");
     let (old_node, new_node) = (program(&old), program(&new));
@@ -66,7 +69,9 @@ async fn main() -> Result<()> {
     if applications {
         applications::roll(&mut cluster, &old_node, &new_node).await?;
     }
-    caches::roll(&cluster, folder.path(), &old, &new).await?;
+    if caches {
+        caches::roll(&cluster, folder.path(), &old, &new).await?;
+    }
     levels::check(&mut cluster, &old_node, &new_node).await
 }
 

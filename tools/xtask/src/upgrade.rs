@@ -46,7 +46,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let old = release(commit)?;
         println!("from {commit}");
         let mut upgrade = Command::new(program_path("dev", "upgrade"));
-        upgrade.args(RELEASES.ends_with(&[commit.as_str()]).then_some("--applications"));
+        if RELEASES.ends_with(&[commit.as_str()]) {
+            upgrade.args(["--applications", "--caches"]);
+        }
         run_command(upgrade.arg("--old").arg(old).arg("--new").arg(new))?;
     }
     Ok(())

@@ -2,7 +2,6 @@
 //!
 //! Every write is a compare-and-swap on the lease's version. So a decision based on a stale read is safe: its write fails.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use stator_lease::{Decision, Election, Lease, Rules};
@@ -10,8 +9,7 @@ use tokio::time::Instant;
 
 use super::promise::Promise;
 use super::{
-    BRIEF_DURATION, DURATION, DesiredLease, FORMER_DURATION, LEASES_OVER, LeaseRecord, PROMISE,
-    RENEW_EVERY, ROUND, Roster, TENURE, Term,
+    DURATION, LEASES_OVER, LeaseRecord, PROMISE, RENEW_EVERY, ROUND, Roster, TENURE, Term,
 };
 
 /// If the holder requests no promise for this long, a replica reads the lease. A takeover needs the lease's current version.
@@ -48,8 +46,6 @@ pub(crate) struct Attempt {
     pub(crate) record: LeaseRecord,
     /// The version of the Lease that this write replaces.
     pub(crate) version: String,
-    /// Whether no other node has held the lease since this one did.
-    pub(crate) is_renewal: bool,
     /// Whether this node has applied every acknowledged write.
     pub(crate) is_in_sync: bool,
 }
@@ -59,8 +55,6 @@ pub(crate) struct Attempt {
 pub(crate) struct Candidate {
     me: String,
     process: u64,
-    /// Names of the other nodes.
-    peers: BTreeSet<String>,
     election: Election,
     promise: Promise,
     /// The lease and its version, as last read or written. `None`: it must be read first.
@@ -83,13 +77,12 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     /// `process` must be random.
-    pub(crate) fn new(me: String, peers: BTreeSet<String>, process: u64) -> Self {
+    pub(crate) fn new(me: String, process: u64) -> Self {
         Self {
             election: Election::new(identity(&me, Some(process)), RULES),
             promise: Promise::new(process),
             me,
             process,
-            peers,
             known: None,
             read_at: None,
             renewed: None,
@@ -104,7 +97,7 @@ impl Candidate {
     /// Returns the next step. If `stands` is false, the node is not standing for election, and only reads.
     ///
     /// The caller reports a successful call by [`Self::read`] or [`Self::written`]. After any other outcome the next step is a read.
-    pub(crate) fn next(&mut self, desired: &DesiredLease, stands: bool, now: Instant) -> Step {
+    pub(crate) fn next(&mut self, desired: &Roster, stands: bool, now: Instant) -> Step {
         let Some((record, version)) = self.known.take() else {
             let creates = std::mem::take(&mut self.is_missing) && stands;
             return if creates { Step::Create } else { Step::Read };
@@ -112,8 +105,8 @@ impl Candidate {
         let decision = self.decide(&record, &version, now);
         let step = match decision {
             Decision::Renew if stands => {
-                let is_recent = self.renewed.is_some_and(|sent| now < sent + desired.renew_every);
-                if !is_recent || record.roster != desired.roster {
+                let is_recent = self.renewed.is_some_and(|sent| now < sent + RENEW_EVERY);
+                if !is_recent || record.roster != *desired {
                     return Step::Write(self.attempt(&record, version, desired, decision));
                 }
                 Step::Keep
@@ -164,9 +157,7 @@ impl Candidate {
             return Step::Read;
         };
         (record.holder, record.process) = (String::new(), None);
-        // This node may restart with release 0.3.
-        record.roster.doubted.insert(self.me.clone());
-        Step::Write(Attempt { record, version, is_renewal: false, is_in_sync: false })
+        Step::Write(Attempt { record, version, is_in_sync: false })
     }
 
     /// Promises not to take over for a while, and returns the token of the promise.
@@ -207,7 +198,7 @@ impl Candidate {
     }
 
     fn is_mine(&self, record: &LeaseRecord) -> bool {
-        record.term == Term::Long
+        record.term == Term::Current
             && record.holder == self.me
             && record.process == Some(self.process)
     }
@@ -216,12 +207,10 @@ impl Candidate {
         let (duration, holder) = match record.term {
             // Some node may still hold the lease that this one replaces.
             Term::Blank => (DURATION, "an unknown holder".to_owned()),
-            Term::Former => (FORMER_DURATION, record.holder.clone()),
-            Term::Brief => (BRIEF_DURATION, record.holder.clone()),
-            Term::Long if self.yields(record) => {
+            Term::Current if self.yields(record) => {
                 (LEASES_OVER + HEAD_START, "a replica in sync".to_owned())
             }
-            Term::Long => (DURATION, identity(&record.holder, record.process)),
+            Term::Current => (DURATION, identity(&record.holder, record.process)),
         };
         self.election.decide(Some(Lease { version, holder: &holder, duration }), now)
     }
@@ -239,9 +228,8 @@ impl Candidate {
             Term::Blank => {
                 self.vacancy.as_ref().is_some_and(|(_, since)| now >= *since + LEASES_OVER)
             }
-            Term::Former | Term::Brief => false,
-            Term::Long if self.freed.as_deref() == Some(version) => !self.yields(record),
-            Term::Long => {
+            Term::Current if self.freed.as_deref() == Some(version) => !self.yields(record),
+            Term::Current => {
                 let mut vouchers = record.roster.vouchers.iter();
                 let listed = vouchers.find(|voucher| voucher.name == self.me);
                 listed.is_some_and(|voucher| self.promise.redeem(voucher.token, now))
@@ -262,38 +250,23 @@ impl Candidate {
         &mut self,
         before: &LeaseRecord,
         version: String,
-        desired: &DesiredLease,
+        desired: &Roster,
         decision: Decision,
     ) -> Attempt {
         // If the response to a takeover was lost, this node already holds the lease, but must still start as a new primary.
         let is_renewal = decision == Decision::Renew && self.holds;
-        let roster = if is_renewal {
-            desired.roster.clone()
-        } else {
-            let doubted = &self.inherited_doubts(before) | &desired.roster.doubted;
-            Roster { doubted, ..Roster::default() }
-        };
+        let roster = if is_renewal { desired.clone() } else { Roster::default() };
         (self.renewed, self.may_hold) = (None, true);
         Attempt {
             record: LeaseRecord {
                 holder: self.me.clone(),
                 process: Some(self.process),
                 transitions: before.transitions + u64::from(decision == Decision::Take),
-                term: Term::Long,
+                term: Term::Current,
                 roster,
             },
             version,
-            is_renewal,
             is_in_sync: is_renewal || before.roster.in_sync.contains(&self.me),
-        }
-    }
-
-    /// Returns the peers that a new holder doubts. Earlier releases keep no such list, so after one of them it doubts every peer.
-    fn inherited_doubts(&self, before: &LeaseRecord) -> BTreeSet<String> {
-        match before.term {
-            Term::Blank => BTreeSet::new(),
-            Term::Former | Term::Brief => self.peers.clone(),
-            Term::Long => &self.peers & &before.roster.doubted,
         }
     }
 }

@@ -10,10 +10,6 @@ fn at(millis: u64) -> Instant {
     *START + Duration::from_millis(millis)
 }
 
-fn names(names: &[&str]) -> BTreeSet<String> {
-    names.iter().map(|name| (*name).to_owned()).collect()
-}
-
 fn voucher(token: u64) -> Voucher {
     Voucher { name: "b".to_owned(), token }
 }
@@ -21,16 +17,16 @@ fn voucher(token: u64) -> Voucher {
 /// A lease of `a` that lists `b` under the token 7.
 fn lease(term: Term) -> LeaseRecord {
     let in_sync = vec!["b".to_owned()];
-    let roster = Roster { in_sync, vouchers: [voucher(7)].into(), doubted: names(&[]) };
+    let roster = Roster { in_sync, vouchers: [voucher(7)].into() };
     LeaseRecord { holder: "a".to_owned(), process: Some(1), transitions: 3, term, roster }
 }
 
 fn b(process: u64) -> Candidate {
-    Candidate::new("b".to_owned(), names(&["a", "c"]), process)
+    Candidate::new("b".to_owned(), process)
 }
 
 fn step(candidate: &mut Candidate, millis: u64) -> Step {
-    candidate.next(&Mandate::default().desired_lease(Vec::new(), at(millis)), true, at(millis))
+    candidate.next(&Roster::default(), true, at(millis))
 }
 
 /// Has the candidate read an unchanging lease from the time `from` on. Returns the time and the content of its first write.
@@ -49,49 +45,44 @@ fn takes(candidate: &mut Candidate, record: &LeaseRecord, from: u64) -> (u64, At
 fn a_listed_replica_takes_over_when_its_promise_has_expired() {
     let mut listed = b(7);
     assert_eq!(listed.vouch(at(100)), 7);
-    let (millis, attempt) = takes(&mut listed, &lease(Term::Long), 100);
+    let (millis, attempt) = takes(&mut listed, &lease(Term::Current), 100);
     assert_eq!((millis, attempt.is_in_sync, attempt.record.transitions), (1_600, true, 4));
     // The takeover may still take effect, so the old holder must not get another promise with the listed token.
     assert_ne!(listed.vouch(at(1_700)), 7);
-    assert_eq!(takes(&mut listed, &lease(Term::Long), 1_700).0, 1_700, "it may try again");
+    assert_eq!(takes(&mut listed, &lease(Term::Current), 1_700).0, 1_700, "it may try again");
 }
 
 #[test]
 fn a_restarted_replica_and_a_restarted_holder_wait_out_the_lease() {
-    assert_eq!(takes(&mut b(8), &lease(Term::Long), 0).0, 15_000);
-    let own_name = LeaseRecord { holder: "b".to_owned(), ..lease(Term::Long) };
+    assert_eq!(takes(&mut b(8), &lease(Term::Current), 0).0, 15_000);
+    let own_name = LeaseRecord { holder: "b".to_owned(), ..lease(Term::Current) };
     assert_eq!(takes(&mut b(8), &own_name, 0).0, 15_000);
 }
 
-/// Earlier releases preserve the vouchers and the process id of a previous holder, so those fields are stale.
+/// Releases before 0.4 preserve the vouchers of a previous holder, so the list is stale.
 #[test]
-fn a_lease_of_an_earlier_release_has_its_own_time_and_leaves_every_peer_doubted() {
-    for (term, wait) in [(Term::Brief, 1_500), (Term::Former, 2_000)] {
-        let (millis, attempt) = takes(&mut b(7), &lease(term), 0);
-        assert_eq!((millis, attempt.record.roster.doubted), (wait, names(&["a", "c"])));
-    }
+fn the_vouchers_of_a_blank_lease_do_not_count() {
+    assert_eq!(takes(&mut b(7), &lease(Term::Blank), 0).0, 15_000);
 }
 
 #[test]
 fn a_lease_that_was_given_back_is_free_when_the_leases_of_replicas_are_over() {
     let mut holder = b(7);
-    let (_, taken) = takes(&mut holder, &lease(Term::Long), 0);
+    let (_, taken) = takes(&mut holder, &lease(Term::Current), 0);
     holder.written(taken.record, "2".to_owned(), at(0));
     let Step::Write(released) = holder.release() else { panic!("it holds the lease") };
     assert_eq!(takes(&mut b(8), &released.record, 0).0, 1_100);
-    let mut other = Candidate::new("c".to_owned(), names(&["a", "b"]), 9);
-    assert_eq!(takes(&mut other, &released.record, 0).1.record.roster.doubted, names(&["b"]));
     // The holder does not know that somebody has removed its name.
-    let edited = LeaseRecord { holder: String::new(), ..lease(Term::Long) };
+    let edited = LeaseRecord { holder: String::new(), ..lease(Term::Current) };
     assert_eq!(takes(&mut b(8), &edited, 0).0, 15_000);
 }
 
 /// A primary that restarts at once would otherwise race its replicas, and empty the cluster if it wins.
 #[test]
 fn a_replica_in_sync_has_a_head_start_for_a_released_lease() {
-    let released = LeaseRecord { holder: String::new(), process: None, ..lease(Term::Long) };
+    let released = LeaseRecord { holder: String::new(), process: None, ..lease(Term::Current) };
     assert_eq!(takes(&mut b(8), &released, 0).0, 1_100);
-    let mut restarted = Candidate::new("a".to_owned(), names(&["b", "c"]), 9);
+    let mut restarted = Candidate::new("a".to_owned(), 9);
     assert_eq!(takes(&mut restarted, &released, 0).0, 2_600);
 }
 
@@ -126,14 +117,14 @@ fn what_peers_have_said_holds_only_for_one_version_of_a_blank_lease() {
 #[test]
 fn the_holder_writes_every_five_seconds_and_again_after_an_unknown_outcome() {
     let mut holder = b(7);
-    let (_, taken) = takes(&mut holder, &lease(Term::Long), 0);
+    let (_, taken) = takes(&mut holder, &lease(Term::Current), 0);
     // The answer is lost, and the write has landed.
     assert_eq!(step(&mut holder, 100), Step::Read);
     let (millis, again) = takes(&mut holder, &taken.record, 100);
-    assert_eq!((millis, again.is_renewal, again.is_in_sync), (100, false, false));
+    assert_eq!((millis, again.is_in_sync), (100, false));
     holder.written(again.record.clone(), "3".to_owned(), at(100));
     assert_eq!(step(&mut holder, 5_099), Step::Keep);
-    assert!(matches!(step(&mut holder, 5_100), Step::Write(Attempt { is_renewal: true, .. })));
+    assert!(matches!(step(&mut holder, 5_100), Step::Write(Attempt { is_in_sync: true, .. })));
     // Now the write has not landed, but still may.
     assert_eq!(takes(&mut holder, &again.record, 5_200).0, 5_200);
 }
@@ -146,7 +137,7 @@ fn a_replica_reads_seldom_and_once_more_when_the_holder_falls_silent() {
             replica.vouch(at(millis));
         }
         if step(&mut replica, millis) == Step::Read {
-            replica.read(lease(Term::Long), Some("1".to_owned()), at(millis));
+            replica.read(lease(Term::Current), Some("1".to_owned()), at(millis));
             reads.push(millis);
         }
     }
@@ -157,9 +148,8 @@ fn a_replica_reads_seldom_and_once_more_when_the_holder_falls_silent() {
 #[test]
 fn a_voucher_limits_the_holder_from_before_it_is_listed_until_it_is_surely_not() {
     let mut mandate = Mandate::default();
-    let desired = |mandate: &mut Mandate, millis| {
-        mandate.desired_lease(vec!["b".to_owned()], at(millis)).roster
-    };
+    let desired =
+        |mandate: &mut Mandate, millis| mandate.desired_roster(vec!["b".to_owned()], at(millis));
     mandate.vouched(voucher(7), at(0));
     assert!(desired(&mut mandate, 426).vouchers.is_empty(), "a replica's lease may outlast it");
     assert_eq!(mandate.limit(), None);
@@ -177,49 +167,10 @@ fn a_voucher_limits_the_holder_from_before_it_is_listed_until_it_is_surely_not()
     assert!(desired(&mut mandate, 1_726).vouchers.is_empty());
 }
 
-#[test]
-fn the_holder_is_cautious_until_it_has_written_after_the_last_doubt() {
-    let mut mandate = Mandate::default();
-    mandate.renewed(at(0));
-    mandate.doubt_successor("b", at(3_000));
-    assert_eq!(mandate.limit(), Some(at(4_400)));
-    mandate.doubt("b", at(3_100));
-    assert_eq!(mandate.limit(), Some(at(3_100)));
-    mandate.probed("b", Probe::Current, at(3_050), at(3_200));
-    mandate.renewed(at(3_300));
-    assert_eq!(mandate.limit(), Some(at(5_200)), "the process before it has answered");
-    mandate.probed("b", Probe::Current, at(3_400), at(3_500));
-    mandate.renewed(at(3_450));
-    assert_eq!(mandate.limit(), Some(at(5_350)));
-    assert_eq!(mandate.desired_lease(Vec::new(), at(3_600)).renew_every, CAUTIOUS_RENEW_EVERY);
-    mandate.renewed(at(3_600));
-    assert_eq!(mandate.limit(), None);
-}
-
-#[test]
-fn a_doubt_ends_when_the_name_has_not_resolved_for_a_minute() {
-    let mut mandate = Mandate::default();
-    mandate.doubt("b", at(0));
-    for (probe, millis, doubts) in [
-        (Probe::Absent, 59_999, 1),
-        (Probe::Unclear, 70_000, 1),
-        (Probe::Absent, 129_999, 1),
-        (Probe::Absent, 130_000, 0),
-    ] {
-        mandate.probed("b", probe, at(millis), at(millis));
-        assert_eq!(mandate.doubted().len(), doubts, "{millis}");
-    }
-}
-
 /// The others wait longer than the holder serves, by a margin for clocks of different speed.
 #[test]
 fn nothing_outlives_the_wait_of_the_others() {
-    for (serves, wait) in [
-        (TENURE, DURATION),
-        (RELIED_ON, PROMISE),
-        (CAUTIOUS_TENURE, FORMER_DURATION),
-        (LEASE, LEASES_OVER),
-    ] {
+    for (serves, wait) in [(TENURE, DURATION), (RELIED_ON, PROMISE), (LEASE, LEASES_OVER)] {
         assert!(serves <= wait * 19 / 20, "{serves:?}");
     }
 }

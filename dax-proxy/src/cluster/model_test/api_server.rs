@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::network::Link;
 use super::store::way;
 use super::{Mistake, NAMES};
-use crate::cluster::election::{LeaseError, LeaseRecord, LeaseStore, Term};
+use crate::cluster::election::{LeaseError, LeaseRecord, LeaseStore};
 
 #[derive(Default)]
 pub(super) struct ApiServer(Mutex<State>);
@@ -109,7 +109,8 @@ impl LeaseStore for Link {
                     if record.holder != self.name
                         && self.network.fault(&self.name).peers.is_some() =>
                 {
-                    record.term = Term::Brief;
+                    (record.holder, record.process) = (String::new(), None);
+                    record.roster.in_sync.clear();
                 }
                 _ => {}
             }

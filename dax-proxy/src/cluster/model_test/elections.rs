@@ -1,13 +1,12 @@
-//! Tests the election with a slow API server, with faults at the worst moments, and with nodes of release 0.3.
+//! Tests the election with a slow API server, and with faults at the worst moments.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::former::Release;
-use super::network::{Cut, Fault};
+use super::network::{Cut, Fault, Release};
 use super::scenarios::SEEDS;
-use super::{Mistake, NAMES, World, play, play_with};
+use super::{Mistake, NAMES, World, play};
 use crate::answer::CacheOutcome;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,17 +61,13 @@ impl World {
 }
 
 /// Checks that a scenario keeps invariant 6, and that each planted bug makes it fail.
-fn check(
-    releases: &'static [Release],
-    mistakes: &[Mistake],
-    scene: impl AsyncFn(&World) -> Result<(), String>,
-) {
+fn check(mistakes: &[Mistake], scene: impl AsyncFn(&World) -> Result<(), String>) {
     for seed in 0..8 {
-        play_with(seed, None, releases, &scene).unwrap();
+        play(seed, None, &scene).unwrap();
     }
     for mistake in mistakes {
         let mut seeds = SEEDS;
-        let caught = seeds.find_map(|seed| play_with(seed, Some(*mistake), releases, &scene).err());
+        let caught = seeds.find_map(|seed| play(seed, Some(*mistake), &scene).err());
         println!("{mistake:?}: {caught:?}");
         assert!(caught.is_some(), "{mistake:?} was not caught");
     }
@@ -172,7 +167,7 @@ fn a_primary_that_stops_hands_over_directly() {
 
 #[test]
 fn a_handover_waits_for_the_lease_of_a_replica_that_is_cut_off() {
-    check(Release::CURRENT, &[Mistake::SilenceEndsALease], async |world| {
+    check(&[Mistake::SilenceEndsALease], async |world| {
         let (primary, [cut, next]) = world.all_hold_the_first().await?;
         world.network.set_fault(cut, ALONE);
         let node = world.node(primary);
@@ -205,7 +200,7 @@ fn entries_outlast_the_death_of_a_replica_while_the_api_server_is_slow() {
 #[test]
 fn a_primary_that_is_cut_off_stops_before_a_replica_takes_over() {
     let mistakes = [Mistake::SilenceVouches, Mistake::UnknownWritesSucceed];
-    check(Release::CURRENT, &mistakes, async |world| {
+    check(&mistakes, async |world| {
         let (primary, [one, other]) = world.all_hold_the_first().await?;
         world.network.set_fault(primary, ALONE);
         world.steps_to_a_primary(&[one, other]).await;
@@ -217,7 +212,7 @@ fn a_primary_that_is_cut_off_stops_before_a_replica_takes_over() {
 /// Both nodes write the lease during the stall, and time out. Either write may take effect first when the stall ends.
 #[test]
 fn a_replica_that_is_cut_off_in_a_stall_and_its_primary_never_both_serve() {
-    check(Release::CURRENT, &[Mistake::SilenceVouches], async |world| {
+    check(&[Mistake::SilenceVouches], async |world| {
         let (primary, [cut, _]) = world.all_hold_the_first().await?;
         world.network.set_fault(cut, Fault { peers: Some(Cut::Hangs), lease: false });
         sleep(STEP * world.one_of(&[0, 3, 6, 7])).await;
@@ -234,7 +229,7 @@ fn a_replica_that_is_cut_off_in_a_stall_and_its_primary_never_both_serve() {
 
 #[test]
 fn a_restarted_replica_does_not_take_over_on_the_promise_that_it_has_forgotten() {
-    check(Release::CURRENT, &[Mistake::NamesAreProcesses], async |world| {
+    check(&[Mistake::NamesAreProcesses], async |world| {
         let (primary, [restarted, _]) = world.all_hold_the_first().await?;
         world.network.set_fault(primary, ALONE);
         world.node(restarted).kill().await;
@@ -245,7 +240,7 @@ fn a_restarted_replica_does_not_take_over_on_the_promise_that_it_has_forgotten()
 
 #[test]
 fn a_node_that_is_not_listed_waits_out_the_lease() {
-    check(Release::CURRENT, &[Mistake::NobodyWaitsOutTheLease], async |world| {
+    check(&[Mistake::NobodyWaitsOutTheLease], async |world| {
         let (primary, [cut, _]) = world.all_hold_the_first().await?;
         world.network.set_fault(cut, Fault { peers: Some(Cut::Hangs), lease: false });
         sleep(SECOND).await;
@@ -256,7 +251,7 @@ fn a_node_that_is_not_listed_waits_out_the_lease() {
 
 #[test]
 fn a_deleted_lease_is_not_taken_while_its_holder_may_serve() {
-    check(Release::CURRENT, &[Mistake::BlankLeasesAreFree], async |world| {
+    check(&[Mistake::BlankLeasesAreFree], async |world| {
         let (primary, [cut, other]) = world.all_hold_the_first().await?;
         world.node(other).kill().await;
         world.network.set_fault(cut, Fault { peers: Some(Cut::Refuses), lease: false });
@@ -267,66 +262,22 @@ fn a_deleted_lease_is_not_taken_while_its_holder_may_serve() {
     });
 }
 
-/// An upgrade that has stopped halfway. The old node takes any lease that is two seconds old.
+/// That happens in a rolling update.
 #[test]
-fn a_node_of_release_0_3_that_is_cut_off_does_not_take_over_from_a_primary_that_serves() {
-    check(Release::FORMER, &[Mistake::EveryPeerIsCurrent], async |world| {
-        let (upgraded, [old, other]) = world.all_hold_the_first().await?;
-        world.network.set_fault(old, Fault { peers: None, lease: true });
-        for name in [other, upgraded] {
-            world.node(name).kill().await;
+fn hits_go_on_through_a_stall_after_a_replica_has_stopped() {
+    let without = median(async |world| {
+        let (primary, [stopped, _]) = world.all_hold_the_first().await?;
+        world.node(stopped).stop().await;
+        sleep(SECOND * 2).await;
+        world.network.api.stall(SECOND * 5);
+        let mut without = 0;
+        for _ in 0..50 {
+            sleep(STEP).await;
+            without += usize::from(!world.serves_hits(primary));
         }
-        world.start(upgraded, Release::Current);
-        world.steps_to_a_primary(&[upgraded]).await;
-        world.start(other, Release::Current);
-        // The doubt about the peer that was never started ends.
-        sleep(SECOND * 65).await;
-        world.puts(upgraded, 1).await;
-        let cut = world.one_of(&[Cut::Hangs, Cut::Refuses]);
-        world.network.set_fault(old, Fault { peers: Some(cut), lease: false });
-        sleep(SECOND * world.one_of(&[0, 3])).await;
-        world.network.set_fault(upgraded, Fault { peers: None, lease: true });
-        world.writes_past(old, upgraded).await
+        Ok(without)
     });
-}
-
-/// A downgrade, in which the network does not let the new pod through yet.
-#[test]
-fn a_node_that_comes_back_as_release_0_3_does_not_take_over_from_a_primary_that_serves() {
-    check(Release::CURRENT, &[Mistake::EveryPeerIsCurrent], async |world| {
-        let (primary, [replaced, _]) = world.all_hold_the_first().await?;
-        world.node(replaced).stop().await;
-        // If the goodbye was lost, the primary cannot know.
-        let cluster = world.node(primary).proxy.cluster.clone().unwrap();
-        if cluster.may_run(replaced) {
-            return Ok(());
-        }
-        world.network.set_fault(replaced, Fault { peers: Some(Cut::Hangs), lease: false });
-        world.start(replaced, Release::Former);
-        sleep(SECOND * world.one_of(&[1, 5])).await;
-        world.network.set_fault(primary, Fault { peers: None, lease: true });
-        world.writes_past(replaced, primary).await
-    });
-}
-
-#[test]
-fn a_minute_after_an_upgrade_the_lease_is_written_seldom() {
-    let writes = (0..5).map(|seed| {
-        play_with(seed, None, Release::FORMER, async |world| {
-            world.all_hold_the_first().await?;
-            for name in NAMES {
-                world.node(name).stop().await;
-                world.start(name, Release::Current);
-                sleep(SECOND * 3).await;
-            }
-            sleep(SECOND * 70).await;
-            let before = world.network.api.writes();
-            sleep(SECOND * 10).await;
-            Ok(world.network.api.writes() - before)
-        })
-    });
-    let seldom = writes.filter(|writes| *writes.as_ref().unwrap() <= 4).count();
-    assert!(seldom >= 4, "{seldom} of 5");
+    assert_eq!(without, 0);
 }
 
 #[test]

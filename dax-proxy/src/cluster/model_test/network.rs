@@ -14,17 +14,20 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Mistake;
 use super::api_server::ApiServer;
-use super::former::Release;
 use super::store::way;
 use crate::cluster::forward::{Forward, ForwardError, Forwarded, Purpose};
 use crate::cluster::message::{
-    Applied, Apply, Call as _, Enlist, Greeting, Hello, Renew, Renewal, Resigned, Settle, Settled,
-    Vouch, Warm,
+    Applied, Apply, Call as _, Covers, Doubt, Freed, Greeting, Hello, Renew, Renewal, Resigned,
+    Settle, Settled, Streams, Vouch, Warm,
 };
 use crate::cluster::peer::Peer;
 use crate::cluster::peer_server::PeerServer;
 use crate::cluster::transport::{PeerError, Transport};
 use crate::message::{decode, encode};
+
+/// The calls that release 0.4 lacks.
+const NEW_CALLS: [&str; 6] =
+    [Resigned::PATH, Freed::PATH, Doubt::PATH, Warm::PATH, Streams::PATH, Covers::PATH];
 
 pub(super) struct Network {
     pub(super) random: Arc<SeededRandom>,
@@ -42,6 +45,19 @@ struct State {
     faults: BTreeMap<String, Fault>,
     /// The last promise of each node, for [`Mistake::SilenceVouches`].
     promises: BTreeMap<String, Bytes>,
+}
+
+/// The release of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Release {
+    /// 0.4. The process runs the current code, but neither makes nor answers the [`NEW_CALLS`] and the fills of replicas.
+    Former,
+    Current,
+}
+
+impl Release {
+    pub(super) const CURRENT: &[Self] = &[Self::Current];
+    pub(super) const BOTH: &[Self] = &[Self::Former, Self::Current];
 }
 
 /// A process that answers peers.
@@ -116,9 +132,10 @@ impl Network {
         state.faults.get(name).copied().unwrap_or_default()
     }
 
-    fn runs_former_release(&self, name: &str) -> bool {
+    fn either_is_former(&self, from: &str, to: &str) -> bool {
         let state = self.state.lock();
-        state.processes.get(name).is_some_and(|process| process.release == Release::Former)
+        let mut processes = [from, to].into_iter().filter_map(|name| state.processes.get(name));
+        processes.any(|process| process.release == Release::Former)
     }
 
     fn is_cut(&self, from: &str, to: &str) -> Option<Cut> {
@@ -208,19 +225,13 @@ impl Transport for Link {
                 let last = told.first + told.changes.len() as u64 - 1;
                 return Ok(encode(&Applied::UpTo(last)).into());
             }
-            let is_new = [Enlist::PATH, Vouch::PATH, Hello::PATH, Warm::PATH, Resigned::PATH]
-                .contains(&path);
-            let greeting =
-                encode(&Greeting { is_stopping: false, is_holder: true, may_hold: false });
-            if is_new && link.network.runs_former_release(&to) {
-                if mistake == Some(Mistake::EveryPeerIsCurrent) && path == Hello::PATH {
-                    return Ok(greeting.into());
-                }
+            if NEW_CALLS.contains(&path) && link.network.either_is_former(&link.name, &to) {
                 link.ask(&to, deadline, |_| Box::pin(async {})).await?;
                 return Err(PeerError::Silent);
             }
             if mistake == Some(Mistake::BlankLeasesAreFree) && path == Hello::PATH {
-                return Ok(greeting.into());
+                let greeting = Greeting { is_stopping: false, is_holder: true, may_hold: false };
+                return Ok(encode(&greeting).into());
             }
             if mistake == Some(Mistake::SilenceVouches)
                 && path == Vouch::PATH
@@ -265,7 +276,7 @@ impl Transport for Link {
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
         let (link, to) = (self.clone(), peer.name.clone());
         Box::pin(async move {
-            if request.purpose == Purpose::Fill && link.network.runs_former_release(&to) {
+            if request.purpose == Purpose::Fill && link.network.either_is_former(&link.name, &to) {
                 return Err(ForwardError::NotPrimary);
             }
             let memory = stator_kit::memory::Budget::default().reservation();

@@ -10,8 +10,7 @@ use stator_kit::task::TaskOwner;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::former::{self, Release};
-use super::network::{Link, Network, Process};
+use super::network::{Link, Network, Process, Release};
 use super::store::{Store, StoreLink};
 use super::{Mistake, NAMES, NOBODY, TTL};
 use crate::access::{Auditor, Policies, State};
@@ -118,10 +117,7 @@ impl Node {
             Arc::new(PeerServer { cluster: Arc::clone(&cluster), handler: Arc::new(handler) });
         let process = Process { peers, release, lives: Arc::clone(&lives) };
         network.attach(name, process);
-        match release {
-            Release::Current => cluster.start(Electorate::Lease(Box::new(link))),
-            Release::Former => former::start(&cluster, link),
-        }
+        cluster.start(Electorate::Lease(Box::new(link)));
         Arc::new(Self { proxy, held, lives, tasks })
     }
 

@@ -11,7 +11,7 @@ use super::store::{Version, item};
 use super::{KEYS, Mistake, NAMES, World, play, version};
 use crate::answer::CacheOutcome;
 use crate::attribute_lists::tests::SAME;
-use crate::cluster::election::{LeaseRecord, Term};
+use crate::cluster::election::LeaseRecord;
 use crate::native::AttributeList;
 
 const KEY: &str = KEYS[0];
@@ -49,10 +49,7 @@ impl World {
                 sleep(Duration::from_millis(100)).await;
             }
         }
-        let is_listed = |record: LeaseRecord| match record.term {
-            Term::Long if record.roster.doubted.is_empty() => record.roster.vouchers.len() == 2,
-            _ => record.roster.in_sync.len() == 2,
-        };
+        let is_listed = |record: LeaseRecord| record.roster.vouchers.len() == 2;
         while !self.network.api.record().is_some_and(is_listed) {
             sleep(Duration::from_millis(100)).await;
         }
