@@ -17,6 +17,7 @@ use crate::access::Sender;
 use crate::config::{ConfigError, checked_upstream};
 use crate::sidecar::Question;
 use crate::upstream::{Endpoints, OwnKey, Upstream, UpstreamOptions, UpstreamStartError};
+use crate::wire::parse_item;
 
 /// The flags of `dax-proxy invalidate`.
 #[derive(Args, Debug)]
@@ -96,8 +97,9 @@ impl InvalidateArgs {
     }
 }
 
-/// `null` would stand for the whole table.
+/// Checks that the key is an object of attribute values. `null` would stand for the whole table.
 fn key_json(text: &str) -> Result<Value, &'static str> {
     let key = serde_json::from_str(text).ok().filter(Value::is_object);
-    key.ok_or(r#"must be a JSON object, such as {"id":{"S":"7"}}"#)
+    key.filter(|_| parse_item(text).is_ok())
+        .ok_or(r#"the key must be DynamoDB JSON, such as {"id":{"S":"7"}}"#)
 }

@@ -88,7 +88,8 @@ def test_a_command_invalidates_an_item_or_a_table(node: str, direct: BaseClient,
         for url, arguments, cause in [
             (cache.url, ["missing"], "not found"),
             (cache.url, [table, "--key", '{"id":{"S":"a"}}'], "does not match the schema"),
-            (cache.url, [table, "--key", "null"], "must be a JSON object"),
+            (cache.url, [table, "--key", "null"], "must be DynamoDB JSON"),
+            (cache.url, [table, "--key", '{"pk":"a"}'], 'must be DynamoDB JSON, such as {"id":{"S":"7"}}'),
             (node, [table], "nothing was invalidated"),
         ]:
             refused = invalidate(url, *arguments)
