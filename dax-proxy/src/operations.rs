@@ -20,6 +20,7 @@ mod shared_fills;
 mod statements;
 mod table_settings;
 mod tables_written;
+mod to_end;
 mod transactions;
 mod unknown_writes;
 mod update_item;
@@ -74,7 +75,7 @@ pub(crate) struct Proxy {
     pub(crate) strong_fills: bool,
     pub(crate) policies: Arc<Policies>,
     pub(crate) auditor: Auditor,
-    /// Runs writes in tasks of their own, so that their outcome is seen even if the client has left.
+    /// Runs the writes whose clients have left, so that their outcome is seen.
     pub(crate) tasks: TaskOwner,
     pub(crate) settings: TableSettings,
     /// Those of requests in JSON.
@@ -111,35 +112,41 @@ impl Proxy {
         let handling = Handling::of(call.operation);
         if !handling.writes() || (handling == Handling::Statements && statements::only_read(&call))
         {
-            return self.call_here(call).await;
+            return self.execute(&call, None).await;
         }
         if let Err(refusal) = self.protect_lease_table(&call) {
             return refusal.into();
         }
-        let place = match self.place(&call, Need::Write).await {
+        let members = Members::parse(&call.body).ok();
+        let place = match self.place_for_write(&call, members.as_ref()).await {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
         place.end_with(match &self.cluster {
-            Some(cluster) => self.write_in_cluster(cluster, call).await,
-            None => self.call_here(call).await,
+            Some(cluster) => self.write_in_cluster(cluster, &call, members).await,
+            None => self.execute(&call, members).await,
         })
     }
 
-    /// Answers a request on this node.
+    /// Executes a write that a replica has forwarded.
     pub(crate) async fn call_here(self: &Arc<Self>, call: Call) -> Answer {
+        self.execute(&call, Members::parse(&call.body).ok()).await
+    }
+
+    /// Answers a request on this node. A write comes with the `members` of its body, unless that is malformed.
+    async fn execute(self: &Arc<Self>, call: &Call, members: Option<Members<'_>>) -> Answer {
         let handling = Handling::of(call.operation);
         let result = match handling {
-            Handling::Read => self.read_json(&call).await,
-            Handling::WriteItem => self.write_item(&call).await,
-            Handling::UpdateItem => self.update_item(&call).await,
-            Handling::BatchWriteItem => self.batch_write_item(&call).await,
-            Handling::Statements => self.statements(&call).await,
-            Handling::TransactGetItems => self.transact_get_items(&call).await,
-            Handling::TransactWriteItems => self.transact_write_items(&call).await,
-            Handling::Pass => self.pass_parsed(&call).await,
-            Handling::PassAndDrop => self.table_operation(&call).await,
-            Handling::Refuse => Err(self.refuse(&call)),
+            Handling::Read => self.read_json(call).await,
+            Handling::WriteItem => self.write_item(call, members).await,
+            Handling::UpdateItem => self.update_item(call, members).await,
+            Handling::BatchWriteItem => self.batch_write_item(call).await,
+            Handling::Statements => self.statements(call).await,
+            Handling::TransactGetItems => self.transact_get_items(call).await,
+            Handling::TransactWriteItems => self.transact_write_items(call).await,
+            Handling::Pass => self.pass_parsed(call).await,
+            Handling::PassAndDrop => self.table_operation(call).await,
+            Handling::Refuse => Err(self.refuse(call)),
         };
         let (Ok(mut answer) | Err(mut answer)) = match result {
             // The cache's own validation shows the key schema. The store authorises first.
@@ -148,7 +155,7 @@ impl Proxy {
                     && call.sender.has_issued_key()
                     && refusal.is_error(ErrorCode::ValidationException) =>
             {
-                Box::pin(self.write_unknown_table(&call)).await
+                Box::pin(self.write_unknown_table(call)).await
             }
             result => result,
         };

@@ -9,10 +9,12 @@ mod distinct;
 mod item;
 mod members;
 mod normal;
+mod plain_item;
 mod read;
 
 pub(crate) use self::capacity::ReadCapacity;
 pub(crate) use self::distinct::has_distinct_members;
 pub(crate) use self::item::{item_json, parse_attributes, parse_item, parse_item_bytes};
 pub(crate) use self::members::{Members, MembersError, ObjectWriter, array, write_string};
+pub(crate) use self::plain_item::plain_item;
 pub(crate) use self::read::{batch_parts, parse_read};

@@ -123,7 +123,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> MokaStore<V> {
             && let Some(value) = self.probation.cache.get(key)
         {
             self.main.insert(key, value);
-            self.probation.cache.invalidate(key);
+            self.probation.remove(key);
         }
     }
 }
@@ -151,6 +151,13 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Segment<V> {
     fn insert(&self, key: &[u8], value: V) {
         self.counts.bytes.fetch_add(weight(key, &value).into(), Ordering::Relaxed);
         self.cache.insert(key.into(), value);
+    }
+
+    /// The caller holds the lock of `key`. moka locks and allocates even for an absent key, so an empty segment is not asked.
+    fn remove(&self, key: &[u8]) {
+        if self.counts.bytes.load(Ordering::Relaxed) != 0 {
+            self.cache.invalidate(key);
+        }
     }
 
     fn has_capacity(&self, bytes: u64) -> bool {
@@ -181,7 +188,7 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Store<V> for MokaStore<V> {
             || self.returns(key)
         {
             // First, because the main segment may evict the new value at once, and the old one must not show then.
-            self.probation.cache.invalidate(key);
+            self.probation.remove(key);
             self.main.insert(key, value);
         } else {
             self.probation.insert(key, value);
@@ -190,8 +197,8 @@ impl<V: Weigh + Clone + Send + Sync + 'static> Store<V> for MokaStore<V> {
 
     fn remove(&self, key: &[u8]) {
         let _changing = self.lock_of(key).lock();
-        self.probation.cache.invalidate(key);
-        self.main.cache.invalidate(key);
+        self.probation.remove(key);
+        self.main.remove(key);
     }
 
     fn keys(&self) -> Vec<CacheKey> {

@@ -91,9 +91,8 @@ fn outcome_of(answer: &Answer) -> Outcome {
 }
 
 /// Returns a request as admission control sees it. A batch counts for its first table, and a transaction or a statement for none.
-fn request_of(call: &Call, need: Need) -> Request {
-    let members = Members::parse(&call.body).ok();
-    let member = |name| members.as_ref()?.get(name);
+fn request_of(call: &Call, members: Option<&Members<'_>>, need: Need) -> Request {
+    let member = |name| members?.get(name);
     let batch = member("RequestItems").and_then(|tables| Members::parse(tables.as_bytes()).ok());
     let table = member("TableName").or_else(|| Some(batch.as_ref()?.iter().next()?.0));
     let caller = match &call.sender {
@@ -119,7 +118,18 @@ impl Proxy {
     /// `ThrottlingException`, at once if all places are taken.
     #[boxed]
     pub(super) async fn place(&self, call: &Call, need: Need) -> Result<StoreTicket, ApiError> {
-        self.admit(request_of(call, need)).await
+        let request = request_of(call, Members::parse(&call.body).ok().as_ref(), need);
+        self.admit(request).await
+    }
+
+    /// As [`Self::place`], for a write whose body has been cut into `members`.
+    #[boxed]
+    pub(super) async fn place_for_write(
+        &self,
+        call: &Call,
+        members: Option<&Members<'_>>,
+    ) -> Result<StoreTicket, ApiError> {
+        self.admit(request_of(call, members, Need::Write)).await
     }
 
     /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.

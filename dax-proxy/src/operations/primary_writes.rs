@@ -17,6 +17,7 @@ use crate::cache::CacheKey;
 use crate::cluster::peer::Peer;
 use crate::cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, WriteTarget};
 use crate::upstream::Table;
+use crate::wire::Members;
 
 /// How long a write looks for a primary that takes it. A promotion takes less than three seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,16 +36,17 @@ impl Proxy {
     pub(super) async fn write_in_cluster(
         self: &Arc<Self>,
         cluster: &Arc<Cluster>,
-        call: Call,
+        call: &Call,
+        members: Option<Members<'_>>,
     ) -> Answer {
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             match cluster.write_target().await {
                 Some(WriteTarget::ThisNode | WriteTarget::NoPrimary) => {
-                    return self.call_here(call).await;
+                    return self.execute(call, members).await;
                 }
                 Some(WriteTarget::Primary(primary)) => {
-                    match self.forward(Arc::clone(cluster), primary.clone(), &call).await {
+                    match self.forward(Arc::clone(cluster), primary.clone(), call).await {
                         Ok(Ok(answer)) | Err(answer) => return answer,
                         Ok(Err(why)) => cluster.look_again(primary, why).await,
                     }

@@ -19,7 +19,7 @@ use super::{Call, Proxy};
 use crate::answer::{Answer, CacheOutcome};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::upstream::StoreAnswer;
-use crate::wire::{Members, item_json, parse_item};
+use crate::wire::{Members, MembersError, item_json, parse_item};
 
 /// How to derive the caller's answer from the store's.
 enum Derive {
@@ -32,8 +32,12 @@ enum Derive {
 }
 
 impl Proxy {
-    pub(super) async fn update_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body)?;
+    pub(super) async fn update_item(
+        self: &Arc<Self>,
+        call: &Call,
+        members: Option<Members<'_>>,
+    ) -> Result<Answer, Answer> {
+        let members = members.ok_or(MembersError::Malformed)?;
         let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {

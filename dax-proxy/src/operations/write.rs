@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use stator_kit::trace::Trace;
-use stator_model::{ApiError, ErrorCode, Operation, PrimaryKey};
+use stator_model::{ApiError, ErrorCode, KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::failed_conditions::FailedCondition;
+use super::to_end::ToEnd;
 use super::{Call, Proxy, item_key};
 use crate::answer::{Answer, CacheOutcome, throttled};
 use crate::cache::{CachedItem, WriteOutcome};
 use crate::cluster::CacheChange;
 use crate::upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
-use crate::wire::{Members, item_json, parse_item};
+use crate::wire::{Members, MembersError, item_json, parse_item, plain_item};
 
 /// After an acknowledged write: the new entry of the key, and the caller's answer.
 pub(super) type OnSuccess = Box<dyn FnOnce(StoreAnswer) -> (WriteOutcome, Answer) + Send>;
@@ -28,8 +30,12 @@ pub(super) struct Write {
 }
 
 impl Proxy {
-    pub(super) async fn write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
-        let members = Members::parse(&call.body)?;
+    pub(super) async fn write_item(
+        self: &Arc<Self>,
+        call: &Call,
+        members: Option<Members<'_>>,
+    ) -> Result<Answer, Answer> {
+        let members = members.ok_or(MembersError::Malformed)?;
         let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);
         let Some(table) = self.table(&table_name, Instant::now()).await? else {
@@ -38,19 +44,15 @@ impl Proxy {
         let puts = call.operation == Operation::PutItem;
         let member = if puts { "Item" } else { "Key" };
         // The store would refuse items without a valid key, too, so they are not sent.
-        let attributes = parse_item(members.required(member)?).map_err(in_item_write)?;
-        let primary_key = match puts {
-            true => table.key_schema.key_of_item(&attributes),
-            false => table.key_schema.key_from_map(&attributes),
-        };
+        let (json, primary_key) = normalised(members.required(member)?, puts, &table.key_schema)
+            .map_err(in_item_write)?;
         // The proxy sends the item as it has read it. If a name comes twice, the entry must not differ from what the
         // store has written.
-        let json = item_json(&attributes);
         let body = members.with(&[(member, Some(&json))]).into();
         let write = Write {
             table_name: table_name.into_owned(),
             table,
-            primary_key: primary_key.map_err(in_item_write)?,
+            primary_key,
             body,
             on_success: Box::new(move |answered| {
                 let item = match puts {
@@ -115,26 +117,25 @@ impl Proxy {
         .await
     }
 
-    /// Runs a write to its end in a task of its own, even if the client leaves. A write takes its place in
+    /// Runs a write to its end, even if the client leaves. A write takes its place in
     /// [`Proxy::limits`] until it has ended.
-    pub(super) async fn run_to_end<T: Send + 'static>(
+    ///
+    /// It is not `async`, so that `write` is boxed at once and does not enlarge the futures of all callers.
+    pub(super) fn run_to_end<T: Send + 'static>(
         &self,
         name: &'static str,
         call: &Call,
         write: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, Answer> {
-        self.check_not_delayed(call.received)?;
-        let Ok(place) = Arc::clone(&self.limits.writes).try_acquire_owned() else {
-            self.metrics.throttled.inc();
-            return Err(throttled().into());
-        };
-        let task = async move {
-            let result = write.await;
-            drop(place);
-            result
-        };
-        let done = self.tasks.spawn_with_result(name, Trace::current().scope(task));
-        done.await.map_err(|_| ApiError::internal("The request was cancelled.").into())
+    ) -> impl Future<Output = Result<T, Answer>> {
+        let started = self.check_not_delayed(call.received).and_then(|()| {
+            let place = Arc::clone(&self.limits.writes).try_acquire_owned().map_err(|_| {
+                self.metrics.throttled.inc();
+                throttled()
+            })?;
+            let write = write.inspect(move |_| drop(place));
+            Ok(ToEnd::new(name, &self.tasks, Box::pin(Trace::current().scope(write))))
+        });
+        async move { Ok(started?.await) }
     }
 
     /// A write to a table that the store does not describe. Most likely there is no such table, and the store says so.
@@ -165,6 +166,23 @@ impl Proxy {
         })
         .await
     }
+}
+
+/// Returns an item or a `Key` as the store would return it, and its key.
+fn normalised(
+    json: &str,
+    is_item: bool,
+    schema: &KeySchema,
+) -> Result<(Vec<u8>, PrimaryKey), ApiError> {
+    if is_item && let Some(plain) = plain_item(json, schema) {
+        return Ok(plain);
+    }
+    let attributes = parse_item(json)?;
+    let key = match is_item {
+        true => schema.key_of_item(&attributes)?,
+        false => schema.key_from_map(&attributes)?,
+    };
+    Ok((item_json(&attributes), key))
 }
 
 fn failed_condition(request: &[u8], answered: &StoreAnswer) -> Option<FailedCondition> {

@@ -45,6 +45,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// An answer is in memory as it arrived, as entries of the cache, and as the client gets it.
 const ANSWER_COPIES: usize = 3;
 
+/// Most headers of a signed request. With space for all of them, the map is allocated once.
+const HEADERS: usize = 12;
+
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 /// The proxy cuts answers into members, and would have to decompress them first.
 const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
@@ -433,16 +436,16 @@ impl Upstream {
     }
 
     fn request(&self, operation: Operation, body: Bytes) -> Result<Request<Bytes>, UpstreamError> {
-        let unsendable = |_| UpstreamError::NotSent;
         let target = HeaderValue::try_from(operation.target());
-        Request::builder()
-            .method(Method::POST)
-            .uri(self.endpoints.current().clone())
-            .header(TARGET, target.map_err(|_| UpstreamError::NotSent)?)
-            .header(CONTENT_TYPE, AMZ_JSON)
-            .header(ACCEPT_ENCODING, IDENTITY)
-            .body(body)
-            .map_err(unsendable)
+        let mut request = Request::new(body);
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = self.endpoints.current().clone();
+        let headers = request.headers_mut();
+        headers.reserve(HEADERS);
+        headers.insert(TARGET, target.map_err(|_| UpstreamError::NotSent)?);
+        headers.insert(CONTENT_TYPE, AMZ_JSON);
+        headers.insert(ACCEPT_ENCODING, IDENTITY);
+        Ok(request)
     }
 
     fn form_request(&self, form: Bytes) -> Result<Request<Bytes>, UpstreamError> {
