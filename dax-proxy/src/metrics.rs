@@ -13,6 +13,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use stator_admission::AdmissionMetrics;
+use stator_kit::metrics::RegistryExt as _;
 use stator_model::Operation;
 use tokio::time::Instant;
 
@@ -146,133 +147,85 @@ pub(crate) struct Metrics {
     scan_misses: Counter,
 }
 
-/// Name, help text and value.
-type NamedCounter<'m> = (&'static str, &'static str, &'m Counter);
-
 impl Metrics {
-    pub(crate) fn register(self: &Arc<Self>, registry: &mut Registry) {
-        registry.register(
-            "requests",
-            "Requests by operation (DAX: TotalRequestCount and the \
-            counts by operation)",
-            self.requests.clone(),
-        );
-        registry.register(
-            "table_hits",
-            "Lookups that a cache answered, by table",
-            self.table_hits.clone(),
-        );
-        registry.register(
-            "table_misses",
-            "Lookups that a cache could not answer, by table",
-            self.table_misses.clone(),
-        );
-        registry.register(
-            "table_saved_read_units",
-            "Read units that the hits would have consumed at the store, by table; a page counts by the size of its JSON",
-            self.table_units_saved.clone(),
-        );
-        registry.register(
-            "lease_table_denied",
-            "1 while the upstream denies this node access to the table of --lease-table",
-            self.lease_table_denied.clone(),
-        );
-        self.admission.register_in(registry);
-        let counters = self.of_requests().into_iter().chain(self.of_items());
-        let counters = counters.chain(self.of_changes()).chain(self.of_pages());
-        for (name, help, counter) in counters {
-            registry.register(name, help, counter.clone());
-        }
-    }
-
-    fn of_requests(&self) -> [NamedCounter<'_>; 4] {
-        [
-            ("errors", "Answers with a 4xx status (DAX: ErrorRequestCount)", &self.errors),
-            ("faults", "Answers with a 5xx status (DAX: FaultRequestCount)", &self.faults),
-            (
+    /// Creates the metrics, and adds them to `registry`.
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        Self {
+            requests: registry.create(
+                "requests",
+                "Requests by operation (DAX: TotalRequestCount and the counts by operation)",
+            ),
+            table_hits: registry.create("table_hits", "Lookups that a cache answered, by table"),
+            table_misses: registry
+                .create("table_misses", "Lookups that a cache could not answer, by table"),
+            table_units_saved: registry.create(
+                "table_saved_read_units",
+                "Read units that the hits would have consumed at the store, by table; a page \
+                counts by the size of its JSON",
+            ),
+            lease_table_denied: registry.create(
+                "lease_table_denied",
+                "1 while the upstream denies this node access to the table of --lease-table",
+            ),
+            admission: AdmissionMetrics::register(registry),
+            errors: registry.create("errors", "Answers with a 4xx status (DAX: ErrorRequestCount)"),
+            faults: registry.create("faults", "Answers with a 5xx status (DAX: FaultRequestCount)"),
+            throttled: registry.create(
                 "throttled",
                 "Requests refused because too many were waiting for the store (DAX: \
                 ThrottledRequestCount)",
-                &self.throttled,
             ),
-            ("native_connections", "Native protocol connections opened", &self.native_connections),
-        ]
-    }
-
-    fn of_items(&self) -> [NamedCounter<'_>; 3] {
-        [
-            (
+            native_connections: registry
+                .create("native_connections", "Native protocol connections opened"),
+            item_hits: registry.create(
                 "item_cache_hits",
                 "Keys answered from the item cache (DAX: ItemCacheHits)",
-                &self.item_hits,
             ),
-            (
+            item_misses: registry.create(
                 "item_cache_misses",
                 "Keys that the item cache did not hold (DAX: ItemCacheMisses)",
-                &self.item_misses,
             ),
-            ("item_cache_fills", "Requests to the store that fill the item cache", &self.fills),
-        ]
-    }
-
-    fn of_changes(&self) -> [NamedCounter<'_>; 6] {
-        [
-            (
-                "coherence_changes",
-                "Records of streams that the coherent mode has read",
-                &self.changes_seen,
-            ),
-            (
+            fills: registry
+                .create("item_cache_fills", "Requests to the store that fill the item cache"),
+            changes_seen: registry
+                .create("coherence_changes", "Records of streams that the coherent mode has read"),
+            changes_dropped: registry.create(
                 "coherence_drops",
                 "Items that the coherent mode invalidated because another writer changed them",
-                &self.changes_dropped,
             ),
-            (
+            streams_lost: registry.create(
                 "coherence_streams_lost",
                 "Failed reads of a stream while hits of its table were suspended",
-                &self.streams_lost,
             ),
-            (
-                "followed",
-                "Polls for changes from sidecars that this node answered",
-                &self.feed_requests,
-            ),
-            (
+            feed_requests: registry
+                .create("followed", "Polls for changes from sidecars that this node answered"),
+            told_changes: registry.create(
                 "sidecar_changes",
                 "Invalidations that this sidecar applied; it applies each change twice",
-                &self.told_changes,
             ),
-            (
+            passed_signed: registry.create(
                 "sidecar_passed",
                 "Requests that this sidecar forwarded with the caller's signature",
-                &self.passed_signed,
             ),
-        ]
-    }
-
-    fn of_pages(&self) -> [NamedCounter<'_>; 4] {
-        [
-            (
+            query_hits: registry.create(
                 "query_cache_hits",
                 "Queries answered from the query cache (DAX: QueryCacheHits)",
-                &self.query_hits,
             ),
-            (
+            query_misses: registry.create(
                 "query_cache_misses",
                 "Queries that the query cache did not hold (DAX: QueryCacheMisses)",
-                &self.query_misses,
             ),
-            (
+            scan_hits: registry.create(
                 "scan_cache_hits",
                 "Scans answered from the query cache (DAX: ScanCacheHits)",
-                &self.scan_hits,
             ),
-            (
+            scan_misses: registry.create(
                 "scan_cache_misses",
                 "Scans that the query cache did not hold (DAX: ScanCacheMisses)",
-                &self.scan_misses,
             ),
-        ]
+            get_item_requests: OnceLock::new(),
+            labelled_tables: Mutex::default(),
+        }
     }
 
     /// Returns the counters of a table, so that a hit need not look them up.

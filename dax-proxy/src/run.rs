@@ -255,8 +255,7 @@ impl Running {
 impl Base {
     fn new(clock: SharedClock, random: SharedRandom, memory: Budget) -> Self {
         let mut registry = Registry::with_prefix("stator_dax");
-        let metrics = Arc::new(Metrics::default());
-        metrics.register(&mut registry);
+        let metrics = Arc::new(Metrics::register(&mut registry));
         stator_kit::allocator::register(&mut registry);
         memory.register(registry.sub_registry_with_prefix("client"));
         Self { clock, random, tasks: TaskOwner::new("dax-proxy"), registry, metrics, memory }
