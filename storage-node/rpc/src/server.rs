@@ -108,7 +108,13 @@ async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), Connectio
         return Ok(());
     };
     match opened?? {
-        (socket, true) => Ok(stream::answer_calls(socket, server).await?),
+        (socket, true) => {
+            let in_loop = server.owner.in_loop(0);
+            let ended =
+                in_loop.spawn_with_result("rpc stream", stream::answer_calls(socket, server));
+            // The channel closes without a result only if the owner has stopped the task.
+            Ok(ended.await.unwrap_or(Ok(()))?)
+        }
         (socket, false) => serve_grpc(socket, server).await,
     }
 }

@@ -51,10 +51,11 @@ pub(crate) async fn answer_calls(mut socket: Socket, server: Arc<Server>) -> io:
         std::future::pending::<Infallible>().await
     };
     let receive = |header, payload| callee.receive(header, payload);
+    let is_busy = || !callee.running.lock().is_empty();
     let ended = tokio::select! {
         biased;
         never = drain => match never {},
-        ended = callee.pipe.run(socket, &receive) => ended,
+        ended = callee.pipe.run(socket, &receive, &is_busy) => ended,
     };
     callee.running.lock().clear();
     ended
@@ -84,7 +85,7 @@ impl Callee {
         Ok(())
     }
 
-    /// Each call gets a task, because a handler may block on the disk.
+    /// A call gets a task of the runtime, because its handler may block on the disk. Raft's handlers do not, and share the event loop.
     fn start(
         self: &Arc<Self>,
         id: u64,
@@ -117,7 +118,10 @@ impl Callee {
             callee.running.lock().remove(&id);
             drop(permit);
         };
-        self.server.owner.spawn("rpc call", trace.scope(task));
+        match service {
+            Service::Raft => self.server.owner.in_loop(0).spawn("rpc call", trace.scope(task)),
+            _ => self.server.owner.spawn("rpc call", trace.scope(task)),
+        }
         Ok(())
     }
 
