@@ -11,6 +11,8 @@ use crate::window::Window;
 
 /// The running time that the window aims at. It is long enough to fill the batches of a log, and far below the usual timeouts.
 const TARGET: Duration = Duration::from_millis(100);
+/// How long a request may wait, also if its client has no timeout. Such a client learns of the overload only from a refusal.
+const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a request may wait in a crowded service. Each one holds a connection meanwhile.
 const CROWDED_WAIT: Duration = Duration::from_millis(100);
 /// The longest delay of a refusal, which leaves a margin to a timeout of one second. Less patient clients get a shorter one.
@@ -124,7 +126,7 @@ impl Overload {
 
     fn wait_max(&self, detector: &Detector, load: Load, now: Instant) -> Duration {
         let spare = (self.client_timeout(now) - self.target(detector.unloaded(), now)) / 2;
-        if load.is_crowded() { spare.min(CROWDED_WAIT) } else { spare }
+        spare.min(if load.is_crowded() { CROWDED_WAIT } else { WAIT_MAX })
     }
 
     fn held_max(&self, now: Instant) -> Duration {

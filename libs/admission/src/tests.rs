@@ -45,6 +45,8 @@ struct Seen {
     lost: usize,
     /// The attempts that were not refused early.
     examined: usize,
+    /// The times at which attempts have ended that took over 1.5 s, in seconds.
+    slow: Vec<f64>,
 }
 
 impl Seen {
@@ -114,6 +116,9 @@ impl Service {
         let sent = Instant::now();
         let result = timeout(client.timeout, call).await.unwrap_or(Ok(false));
         let mut seen = seen.lock();
+        if sent.elapsed() > MILLI * 1_500 {
+            seen.slow.push(self.began.elapsed().as_secs_f64());
+        }
         match result {
             Ok(true) => seen.answers.push(self.began.elapsed().as_secs_f64()),
             Ok(false) => seen.lost += 1,
@@ -271,6 +276,14 @@ async fn a_pause_between_waves_of_retries_does_not_end_the_overload() {
 #[tokio::test(start_paused = true)]
 async fn a_crowd_without_timeouts_is_throttled() {
     check_overload(Service::new(1, 2, 10), PATIENT, 2.0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_without_timeouts_soon_get_an_answer_or_a_refusal() {
+    let service = Service::new(1, 1, 40);
+    let seen = service.closed_loop(PATIENT, 200, 0.0..40.0).await;
+    assert_eq!(seen.slow.iter().filter(|at| **at > 20.0).count(), 0);
+    assert!(seen.rate(20.0..40.0) >= 23.0, "{}", seen.rate(20.0..40.0));
 }
 
 #[tokio::test(start_paused = true)]
