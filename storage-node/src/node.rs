@@ -163,7 +163,8 @@ impl Node {
             server_tls,
             budgets,
         };
-        let paired = ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http);
+        let paired =
+            ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http.clone());
         let joining = Joining {
             disk: volume.disk(metrics.disk),
             options,
@@ -179,6 +180,7 @@ impl Node {
             cluster_metrics: metrics.database,
             registry,
             credentials,
+            client_port: metrics.http,
             readiness: node.readiness.clone(),
             stopping: node.stopping.clone(),
             database: Arc::clone(&node.database),

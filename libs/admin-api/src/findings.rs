@@ -106,6 +106,7 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
         found.extend(disks::of_disk(node, cluster, commands));
         found.extend(of_data(node, commands));
         found.extend(of_credentials(node));
+        found.extend(requests::of_connections(node));
     }
     found.extend(world::of_strangers(cluster, commands));
     found.extend(world::of_clocks(cluster, commands));

@@ -224,6 +224,9 @@ pub struct NodeStatus {
     /// The node cannot reload its credentials file, and still accepts the earlier keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_unusable_credentials: bool,
+    /// New clients have had to wait in the last ten seconds, because the node has as many busy connections as it allows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_at_connection_limit: bool,
     /// The tables whose requests to this node keep going badly: the five worst.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub troubled_requests: Vec<TroubledRequests>,

@@ -10,13 +10,13 @@ pub struct TroubledRequests {
     pub table: String,
     /// For how long the trouble has lasted. The counts cover this time.
     pub seconds: u64,
-    /// The requests that failed with HTTP status 500.
+    /// The requests that failed with HTTP status 500, and the transactions that waited for locks in vain.
     pub failed: u64,
     /// The requests whose client left before the answer.
     pub abandoned: u64,
     /// The requests that were throttled, because of overload or a nearly full disk.
     pub refused: u64,
-    /// The reads and writes of items that were answered, but slowly.
+    /// The requests that were answered, but slowly.
     pub slow: u64,
     /// Where these requests have spent the most time lately.
     pub slowest_stage: Stage,
@@ -41,6 +41,8 @@ pub enum Stage {
     Replica,
     /// The delay of writes while a nearly full disk frees the space of deleted and overwritten items.
     Compaction,
+    /// The wait for other transactions' locks, in a transaction that was then cancelled.
+    Locks,
     /// A stage of a later release.
     #[default]
     #[serde(other)]

@@ -8,6 +8,7 @@ use stator_catalog::Table;
 use stator_model::error::ApiError;
 use stator_throughput::admission::{Admitted, Caller};
 pub(super) use stator_throughput::admission::{Kind, Scope};
+use stator_throughput::hot_keys::Access;
 
 use super::call::Call;
 
@@ -31,7 +32,13 @@ impl<'a> Call<'a> {
             Identity::Issued(key) => key.caller.arn(),
         };
         let caller = Caller { name, origin: self.origin };
-        let admitted = self.database.throughput.admission.admit(table, kind, scope, caller).await?;
+        let throughput = &self.database.throughput;
+        let admitted = throughput.admission.admit(table, kind, scope, caller).await;
+        let admitted = admitted.inspect_err(|_| {
+            if let Scope::Item(key) = scope {
+                throughput.hot_keys.count_key(table, key, Access::Throttled);
+            }
+        })?;
         self.deadline += admitted.waited();
         Ok(admitted)
     }

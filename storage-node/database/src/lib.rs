@@ -200,6 +200,7 @@ impl Database {
             scrubber: Arc::clone(&scrubber),
             rollbacks: Arc::clone(&rollbacks),
             credentials: std::sync::OnceLock::new(),
+            client_port: std::sync::OnceLock::new(),
             surveyed: metrics.surveyed,
             space: stator_status::Space::default(),
             registry: options.registry,

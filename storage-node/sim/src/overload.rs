@@ -208,3 +208,35 @@ fn a_failover_causes_no_refusal() {
         assert_eq!((seen.refused.len(), seen.successes.len()), (0, 150));
     });
 }
+
+#[test]
+fn scans_that_are_answered_after_the_deadline_are_throttled() {
+    simulate(async {
+        let (history, [table, _]) = History::begin(1, Bug::None).await;
+        let admission = &history.nodes.nodes[0].throughput.admission;
+        let scan = async || {
+            let admitted = admission.admit(&table, Kind::Scan, Scope::Table, Caller::default());
+            let page = pin!(async {
+                let _busy = history.processors[0].lock().await;
+                sleep(COST).await;
+                Ok(())
+            });
+            admitted.await?.run(page).await
+        };
+        let client = async |_| {
+            let mut late = 0;
+            while history.began.elapsed() < Duration::from_secs(24) {
+                let sent = Instant::now();
+                let is_answered = scan().await.is_ok();
+                let counts = sent - history.began > Duration::from_secs(12);
+                late += usize::from(counts && sent.elapsed() >= REQUEST_TIMEOUT);
+                sleep(if is_answered { Duration::ZERO } else { TIMEOUT }).await;
+            }
+            late
+        };
+        let (late, findings) =
+            tokio::join!(join_all((0..200).map(client)), history.findings_at(6.0));
+        assert_eq!(late.iter().sum::<usize>(), 0);
+        assert!(findings.iter().any(|it| it.what.contains("table loud")), "{findings:?}");
+    });
+}

@@ -10,6 +10,7 @@ use stator_engine::Engine;
 use stator_global::RegionTransport;
 use stator_group::state::GroupRanges;
 use stator_kit::access::CredentialsStore;
+use stator_kit::http::ServerMetrics;
 use stator_kit::ops::Readiness;
 use stator_kit::task::TaskOwner;
 use stator_replication::rpc::{AddressBook, Transport};
@@ -56,6 +57,7 @@ pub(super) struct Joining {
     pub(super) cluster_metrics: DatabaseMetrics,
     pub(super) registry: Arc<Registry>,
     pub(super) credentials: Option<CredentialsStore>,
+    pub(super) client_port: ServerMetrics,
     pub(super) readiness: Readiness,
     pub(super) stopping: CancellationToken,
     /// Filled once the cluster is open.
@@ -124,7 +126,8 @@ impl Joining {
         let (groups, me) = (replication.groups(), identity.node_id);
         first_elections::begin(Arc::clone(&database), groups, me, &self.tasks);
         let _first = self.database.set(Arc::clone(&database));
-        let Self { bootstrap, credentials, readiness, stopping, tasks, .. } = self;
+        let Self { bootstrap, credentials, client_port, readiness, stopping, tasks, .. } = self;
+        database.status.client_port.get_or_init(|| client_port);
         if let Some(credentials) = credentials {
             database.status.credentials.get_or_init(|| credentials);
         }

@@ -4,7 +4,17 @@ use std::collections::BTreeMap;
 
 use super::{Action, Finding, Severity};
 use crate::text::span;
-use crate::{ClusterStatus, Stage, TroubledRequests};
+use crate::{ClusterStatus, NodeStatus, Stage, TroubledRequests};
+
+/// Returns a finding if new clients wait at the node's connection limit.
+pub(super) fn of_connections(node: &NodeStatus) -> Option<Finding> {
+    node.is_at_connection_limit.then(|| {
+        Severity::Warning.finding(
+            format!("{} is at its limit of client connections, and new clients wait", node.name),
+            "shrink the clients' pools, or raise --connections-max and the limit of open files",
+        )
+    })
+}
 
 /// Returns one finding for each table whose requests go badly on any node.
 pub(super) fn of_requests(cluster: &ClusterStatus) -> Vec<Finding> {
@@ -82,6 +92,11 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
             "enlarge the volumes, or write less",
             reduce,
         ),
+        Stage::Locks => (
+            "waiting for the locks of other transactions",
+            "run fewer transactions on the same items at once, or spread them over more items",
+            reduce,
+        ),
         Stage::Replica => {
             let remedy = format!(
                 "check the disk and the CPU limit of {node}, and its network. Transactions on the same few items also wait for each other's locks"
@@ -96,7 +111,6 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::NodeStatus;
 
     fn findings(reports: [(Stage, u64, u64); 2]) -> Vec<Finding> {
         let node = |(name, (slowest_stage, refused, slow)): (&str, _)| NodeStatus {

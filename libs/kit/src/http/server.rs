@@ -14,6 +14,7 @@ use http_body::Body;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -48,6 +49,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// How long a new client waits for an evicted connection to end, before the server evicts another. A connection in the middle of a
 /// message does not end at once.
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
+
+/// How long the server remembers that a client has found no place under the connection limit.
+const BLOCKED_FOR: Duration = Duration::from_secs(10);
 
 /// Time for a TLS handshake. It takes up to three round trips, also on a slow connection.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,6 +139,8 @@ pub struct ServerMetrics {
     limit_stalls: Counter,
     evictions: Counter,
     accept_errors: Counter,
+    /// When a new client last had to wait, because no connection was idle.
+    blocked_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ServerMetrics {
@@ -170,6 +176,12 @@ impl ServerMetrics {
     #[must_use]
     pub fn open_connections(&self) -> i64 {
         self.connections.get()
+    }
+
+    /// Whether the connection limit has kept a new client waiting in the last ten seconds.
+    #[must_use]
+    pub fn blocks_clients(&self) -> bool {
+        self.blocked_at.lock().is_some_and(|at| at.elapsed() <= BLOCKED_FOR)
     }
 }
 
@@ -310,7 +322,8 @@ where
             }
             let mut permit = Arc::clone(permits).try_acquire_owned().ok();
             if permit.is_none() {
-                if connections.close_longest_idle() {
+                let has_evicted = connections.close_longest_idle();
+                if has_evicted {
                     options.metrics.evictions.inc();
                 } else if options.over_limit == OverLimit::IsClosed {
                     options.metrics.limit_stalls.inc();
@@ -319,6 +332,9 @@ where
                 }
                 let freed = Arc::clone(permits).acquire_owned();
                 permit = tokio::time::timeout(EVICTION_WAIT, freed).await.ok().and_then(Result::ok);
+                if permit.is_none() && !has_evicted {
+                    *options.metrics.blocked_at.lock() = Some(Instant::now());
+                }
             }
             if let Some(permit) = permit
                 && let Some(stream) = waiting.take()

@@ -1,6 +1,7 @@
 //! Simulations that call whole nodes through the DynamoDB API, without HTTP.
 
 mod applications;
+mod crowds;
 mod tight_disk;
 
 use std::sync::{Arc, OnceLock};

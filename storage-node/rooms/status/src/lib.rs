@@ -23,6 +23,7 @@ use stator_health::Health;
 use stator_health::fitness::judge::UnfitReason;
 use stator_indexes::Indexes;
 use stator_kit::access::CredentialsStore;
+use stator_kit::http::ServerMetrics;
 use stator_membership::Membership;
 use stator_replication::{GroupId, NodeId};
 use stator_rollback::Rollbacks;
@@ -57,6 +58,8 @@ pub struct Status {
     pub rollbacks: Arc<Rollbacks>,
     /// The keys of the credentials file. The program sets them if it has such a file.
     pub credentials: OnceLock<CredentialsStore>,
+    /// The metrics of the port for clients. The program sets them.
+    pub client_port: OnceLock<ServerMetrics>,
     /// The newest survey, from which the gauges are read.
     pub surveyed: Surveyed,
     /// The newest estimate of what takes the disk space.
@@ -140,6 +143,10 @@ impl Status {
             timestamps_ahead_seconds: self.health.timestamps_ahead_seconds(),
             strangers: self.strangers(),
             has_unusable_credentials: self.credentials_warning().is_some(),
+            is_at_connection_limit: self
+                .client_port
+                .get()
+                .is_some_and(ServerMetrics::blocks_clients),
             troubled_requests: self.throughput.admission.troubled_requests(),
             replicas: replicas_of(
                 self.cluster.node_id(),

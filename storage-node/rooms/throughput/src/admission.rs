@@ -20,7 +20,7 @@ use stator_catalog::bounds::holders_of;
 use stator_core::Cluster;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_core::stage::{current_stage, tracked};
-use stator_model::error::{ApiError, ErrorCode, ThrottlingReason, Usage};
+use stator_model::error::{ApiError, CancellationCode, ErrorCode, ThrottlingReason, Usage};
 use stator_model::key::{PrimaryKey, partition_hash};
 use stator_table::keys::StorageId;
 use tokio::runtime::Handle;
@@ -169,8 +169,8 @@ impl NodeAdmission {
     pub async fn screen(&self, table: &Table, kind: Kind, origin: Origin) -> Result<(), ApiError> {
         self.admission.screen(origin.0).await.map_err(|refusal| {
             // The examined requests tell the finding where the time goes.
-            let times = StageTimes::default();
-            self.troubles.lock().note(&table.row.name, BadOutcome::Refused, &times, Instant::now());
+            let (times, now) = (StageTimes::default(), Instant::now());
+            self.troubles.lock().note(&table.row.name, BadOutcome::Refused, &times, now..now);
             self.refuse(table, kind, refusal)
         })
     }
@@ -244,15 +244,29 @@ impl Admitted<'_> {
         watch.enter(Stage::Processor, Duration::ZERO);
         let paced = pacer.run(work, |busy| watch.enter(current_stage(), busy));
         let result = tracked(paced).await;
-        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
+        let mut outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
+        if result.as_ref().is_err_and(|error| self.has_waited_for_locks_in_vain(error)) {
+            // The wait for locks is a queue with a timeout. Its losses must limit the lane, or the waiters would keep each other from committing.
+            outcome = Outcome::TimedOut;
+            self.watch.times = StageTimes::only(Stage::Locks, self.watch.arrived.elapsed());
+        }
         self.watch.end = Ok(outcome);
         if result.is_err() && self.watch.stage == Stage::Compaction {
             // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
             self.watch.times.add(Stage::Compaction, SLOW);
             self.watch.end = Err(Refusal::Overloaded);
         }
-        self.ticket.end(outcome);
+        // A page has no deadline once it runs. One that is answered after the deadline proves overload as a failure would.
+        let is_late = self.watch.arrived.elapsed() >= self.waited() + REQUEST_TIMEOUT;
+        self.ticket.end(if is_late && result.is_ok() { Outcome::TimedOut } else { outcome });
         result
+    }
+
+    fn has_waited_for_locks_in_vain(&self, error: &ApiError) -> bool {
+        let mut codes = error.cancellation_reasons.iter().map(|reason| reason.code);
+        self.watch.kind == Kind::TransactWrite
+            && self.watch.arrived.elapsed() >= self.waited() + SLOW
+            && codes.any(|code| code == CancellationCode::TransactionConflict)
     }
 }
 
@@ -290,10 +304,11 @@ impl<'a> Watch<'a> {
             Ok(Outcome::TimedOut) => Some(BadOutcome::Failed),
             Ok(Outcome::Abandoned) => (age >= ABANDONED_AFTER).then_some(BadOutcome::Abandoned),
             Ok(Outcome::Answered | Outcome::Rejected) => {
-                // A page or a search takes as long as its caller asks for.
-                let is_slow = age >= SLOW
-                    && !matches!(self.kind, Kind::Query | Kind::Scan | Kind::Search)
-                    && age >= SLOW + self.node.cluster.slowest_round_trip() * SLOW_ROUND_TRIPS;
+                // A page or a search may take long by itself.
+                let is_long = matches!(self.kind, Kind::Query | Kind::Scan | Kind::Search);
+                let slow = if is_long { REQUEST_TIMEOUT } else { SLOW };
+                let is_slow = age >= slow
+                    && age >= slow + self.node.cluster.slowest_round_trip() * SLOW_ROUND_TRIPS;
                 is_slow.then_some(BadOutcome::Slow)
             }
         }
@@ -305,7 +320,12 @@ impl Drop for Watch<'_> {
         if let Some(trouble) = self.trouble(self.arrived.elapsed()) {
             self.enter(Stage::Other, Duration::ZERO);
             let mut troubles = self.node.troubles.lock();
-            troubles.note(&self.table.row.name, trouble, &self.times, self.stage_began);
+            troubles.note(
+                &self.table.row.name,
+                trouble,
+                &self.times,
+                self.arrived..self.stage_began,
+            );
         }
     }
 }

@@ -178,8 +178,10 @@ async fn at_the_connection_limit_clients_wait_for_a_place() {
     first.write_all(post("first").as_bytes()).await.unwrap();
     read_until(&mut first, "first").await;
     until(|| metrics.limit_stalls.get() > 0).await;
+    assert!(!metrics.blocks_clients());
     let mut second = TcpStream::connect(address).await.unwrap();
     second.write_all(post("second").as_bytes()).await.unwrap();
+    until(|| metrics.blocks_clients()).await;
     assert_eq!(metrics.connections.get(), 1);
     drop(first);
     read_until(&mut second, "second").await;

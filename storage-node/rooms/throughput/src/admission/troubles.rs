@@ -1,10 +1,11 @@
 //! Counts the requests that go badly, by table, and decides when they are worth a finding. Pure.
 //!
-//! Requests with the same trouble form an *episode* while they follow each other closely. Only an episode that outlasts a failover is
-//! reported.
+//! Requests with the same trouble form an *episode* while they follow each other closely. It begins with the arrival of its first
+//! request. Only an episode that outlasts a failover is reported, but a failover causes no refusals.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use stator_admin_api::{Stage, TroubledRequests};
@@ -14,12 +15,14 @@ use tokio::time::Instant;
 const GAP: Duration = Duration::from_secs(10);
 /// An episode is reported if it has lasted this long, and has [`REQUESTS_MIN`].
 const SPAN_MIN: Duration = Duration::from_secs(5);
+/// The same for an episode of refusals.
+const REFUSED_SPAN_MIN: Duration = Duration::from_secs(1);
 const REQUESTS_MIN: u64 = 3;
 /// The most tables in a report.
 const TABLES_MAX: usize = 5;
 
 /// The stages that [`StageTimes`] has, in the order of their declaration.
-const STAGES: [Stage; 8] = [
+const STAGES: [Stage; 9] = [
     Stage::Admission,
     Stage::HotItem,
     Stage::Memory,
@@ -28,6 +31,7 @@ const STAGES: [Stage; 8] = [
     Stage::OtherNode,
     Stage::Replica,
     Stage::Compaction,
+    Stage::Locks,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +71,13 @@ impl StageTimes {
         }
     }
 
+    /// Returns times that all belong to one stage.
+    pub(super) fn only(stage: Stage, time: Duration) -> Self {
+        let mut times = Self::default();
+        times.add(stage, time);
+        times
+    }
+
     fn slowest(&self) -> Stage {
         let stages = STAGES.into_iter().zip(self.0);
         stages.max_by_key(|(_, time)| *time).map_or(Stage::Other, |(stage, _)| stage)
@@ -74,16 +85,18 @@ impl StageTimes {
 }
 
 impl Troubles {
+    /// Counts a request, which has `lasted` from its arrival until now.
     pub(super) fn note(
         &mut self,
         table: &str,
         trouble: BadOutcome,
         times: &StageTimes,
-        now: Instant,
+        lasted: Range<Instant>,
     ) {
+        let Range { start: arrived, end: now } = lasted;
         let of_table = self.0.entry(table.to_owned()).or_default();
         of_table.end_episodes(now);
-        let new = Episode { first: now, last: now, requests: 0 };
+        let new = Episode { first: arrived, last: now, requests: 0 };
         let episode = of_table.episodes.entry(trouble).or_insert(new);
         episode.last = now;
         episode.requests += 1;
@@ -111,11 +124,14 @@ impl OfTable {
     }
 
     fn report(&self, table: &str, now: Instant) -> Option<TroubledRequests> {
-        let lasts = |episode: &&Episode| {
-            episode.last - episode.first >= SPAN_MIN && episode.requests >= REQUESTS_MIN
+        let lasting = |trouble: BadOutcome| {
+            let span_min = if trouble == BadOutcome::Refused { REFUSED_SPAN_MIN } else { SPAN_MIN };
+            let episode = self.episodes.get(&trouble);
+            episode.filter(|it| it.last - it.first >= span_min && it.requests >= REQUESTS_MIN)
         };
-        let first = self.episodes.values().filter(lasts).map(|episode| episode.first).min()?;
-        let count = |trouble| self.episodes.get(&trouble).filter(lasts).map_or(0, |it| it.requests);
+        let episodes = self.episodes.keys().copied().filter_map(lasting);
+        let first = episodes.map(|episode| episode.first).min()?;
+        let count = |trouble| lasting(trouble).map_or(0, |episode| episode.requests);
         Some(TroubledRequests {
             table: table.to_owned(),
             seconds: (now - first).as_secs(),
@@ -137,7 +153,7 @@ mod tests {
         let (mut troubles, zero) = (Troubles::default(), Instant::now());
         for second in seconds {
             let at = zero + Duration::from_secs(*second);
-            troubles.note("orders", BadOutcome::Failed, &StageTimes::default(), at);
+            troubles.note("orders", BadOutcome::Failed, &StageTimes::default(), at..at);
         }
         troubles.report(zero + Duration::from_secs(second)).pop().map(|report| report.failed)
     }
@@ -151,11 +167,26 @@ mod tests {
     }
 
     #[test]
+    fn failures_at_the_deadline_and_a_second_of_refusals_are_reported_at_once() {
+        let zero = Instant::now();
+        let is_reported = |trouble, millis: [(u64, u64); 3]| {
+            let at = |millis| zero + Duration::from_millis(millis);
+            let mut troubles = Troubles::default();
+            for (arrived, ended) in millis {
+                troubles.note("orders", trouble, &StageTimes::default(), at(arrived)..at(ended));
+            }
+            !troubles.report(at(millis[2].1)).is_empty()
+        };
+        assert!(is_reported(BadOutcome::Failed, [(0, 5_000); 3]));
+        assert!(!is_reported(BadOutcome::Slow, [(0, 3_000); 3]), "a failover");
+        assert!(is_reported(BadOutcome::Refused, [(0, 0), (500, 500), (1_000, 1_000)]));
+        assert!(!is_reported(BadOutcome::Refused, [(0, 0), (100, 100), (200, 200)]));
+    }
+
+    #[test]
     fn each_stage_can_be_the_slowest() {
         for stage in STAGES {
-            let mut times = StageTimes::default();
-            times.add(stage, GAP);
-            assert_eq!(times.slowest(), stage);
+            assert_eq!(StageTimes::only(stage, GAP).slowest(), stage);
         }
     }
 }
