@@ -163,8 +163,7 @@ impl Node {
             server_tls,
             budgets,
         };
-        let paired =
-            ports.serve(listeners, Arc::clone(&registry), metrics.api, metrics.http.clone());
+        let paired = ports.serve(listeners, Arc::clone(&registry), metrics.api, &metrics.http);
         let joining = Joining {
             disk: volume.disk(metrics.disk),
             options,

@@ -47,7 +47,7 @@ impl Ports<'_> {
         listeners: Listeners,
         registry: Arc<Registry>,
         api_metrics: ApiMetrics,
-        http_metrics: ServerMetrics,
+        http_metrics: &ServerMetrics,
     ) -> Arc<dyn RegionTransport> {
         let Listeners { api, rpc, admin, replication, ops } = listeners;
         let others = api.as_ref().and_then(|_| self.other_regions());
@@ -73,7 +73,7 @@ impl Ports<'_> {
                 listener,
                 others.clone().map(|others| others as _),
                 api_metrics,
-                http_metrics,
+                http_metrics.clone(),
             );
         }
         match others {

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::harness::{Client, Process, eventually, loopback};
+use crate::harness::{Client, Cluster, Process, eventually, loopback};
 
 /// Starts a node after `ulimit` with these flags. The client has an open connection to it.
 async fn start(ulimit: &str) -> (TempDir, Process, Client) {
@@ -69,6 +69,20 @@ async fn a_low_soft_limit_is_raised() {
             .lines()
             .filter_map(|line| line.split_once("_connections ")?.1.parse::<u32>().ok());
         counts.any(|count| count >= 300)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_status_names_a_node_at_which_new_clients_wait() {
+    let (cluster, client) = (Cluster::start_with_flag("--connections-max=1"), Client::signed());
+    cluster.wait_ready(&client).await;
+    let connect = || TcpStream::connect(loopback(cluster.nodes[1].api));
+    let _clients = (connect().await.unwrap(), connect().await.unwrap());
+    eventually("reported", || async {
+        let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await;
+        let findings = status.unwrap_or_default()["findings"].to_string();
+        findings.contains("node-1 is at its limit of client connections")
     })
     .await;
 }
