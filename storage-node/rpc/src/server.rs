@@ -18,7 +18,7 @@ use stator_kit::tls::ReloadingServerConfig;
 use stator_kit::trace::Trace;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 pub(super) use self::metered::Meter;
@@ -93,15 +93,19 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         };
         let server = Arc::clone(&server);
         owner.spawn("rpc connection", async move {
-            if let Err(error) = connection(stream, server).await {
+            if let Err(error) = connection(stream, server, permit).await {
                 tracing::debug!(%error, "a connection from another node ended");
             }
-            drop(permit);
         });
     }
 }
 
-async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), ConnectionError> {
+/// Serves a connection, which holds `permit` until it ends. A stream goes on in the event loop.
+async fn connection(
+    tcp: TcpStream,
+    server: Arc<Server>,
+    permit: OwnedSemaphorePermit,
+) -> Result<(), ConnectionError> {
     super::tune(&tcp)?;
     let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, open(tcp, &server));
     let Some(opened) = server.owner.token().run_until_cancelled(opening).await else {
@@ -109,11 +113,13 @@ async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), Connectio
     };
     match opened?? {
         (socket, true) => {
-            let in_loop = server.owner.in_loop(0);
-            let ended =
-                in_loop.spawn_with_result("rpc stream", stream::answer_calls(socket, server));
-            // The channel closes without a result only if the owner has stopped the task.
-            Ok(ended.await.unwrap_or(Ok(()))?)
+            server.owner.in_loop(0).spawn("rpc stream", async move {
+                if let Err(error) = stream::answer_calls(socket, server).await {
+                    tracing::debug!(%error, "a stream from another node ended");
+                }
+                drop(permit);
+            });
+            Ok(())
         }
         (socket, false) => serve_grpc(socket, server).await,
     }
