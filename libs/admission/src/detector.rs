@@ -57,11 +57,14 @@ struct Growth {
     peak_at: Instant,
 }
 
+/// The requests that point to overload.
 #[derive(Clone, Copy, Debug)]
-struct Evidence {
+pub(crate) struct Evidence {
     since: Instant,
     /// The mean time for which the affected clients were willing to wait.
-    client_timeout: Duration,
+    pub(crate) client_timeout: Duration,
+    /// The service itself has given up on a request. So this is no burst that drains in time.
+    pub(crate) has_timeouts: bool,
     /// The requests that were lost, or late in a crowd.
     affected: u32,
     /// The other answers.
@@ -128,14 +131,14 @@ impl Detector {
         self.answered_at = now;
     }
 
-    /// Weighs a request of a lane that has `requests` others. If it proves overload, returns how long the clients wait.
+    /// Weighs a request of a lane that has `requests` others. If it proves overload, returns the evidence.
     pub(crate) fn judge(
         &mut self,
         ended: &Ended,
         requests: usize,
         is_saturated: bool,
         now: Instant,
-    ) -> Option<Duration> {
+    ) -> Option<Evidence> {
         self.evidence.take_if(|evidence| now - evidence.since > EVIDENCE_SPAN_MAX);
         let lost_to_saturation = ended.lost_after(now).filter(|_| is_saturated);
         let Some(client_timeout) =
@@ -146,15 +149,22 @@ impl Detector {
             }
             return None;
         };
-        let first = Evidence { since: now, client_timeout, affected: 0, unaffected: 0 };
+        let first = Evidence {
+            since: now,
+            client_timeout,
+            has_timeouts: false,
+            affected: 0,
+            unaffected: 0,
+        };
         let evidence = self.evidence.get_or_insert(first);
+        evidence.has_timeouts |= ended.outcome == Outcome::TimedOut;
         evidence.affected = evidence.affected.saturating_add(1);
         evidence.client_timeout = average(Some(evidence.client_timeout), client_timeout, 4);
         let is_proof = |evidence: &mut Evidence| {
             now - evidence.since >= EVIDENCE_SPAN_MIN
                 && evidence.affected >= EVIDENCE_COUNT_MIN.max(evidence.unaffected)
         };
-        self.evidence.take_if(is_proof).map(|evidence| evidence.client_timeout)
+        self.evidence.take_if(is_proof)
     }
 
     /// Notes an arrival at a lane with `requests`, in a crowded service. Returns whether the lane's growth proves overload.
@@ -189,6 +199,13 @@ impl Detector {
         if let Some(age) = ended.lost_after(now) {
             let is_jammed = ended.outcome == Outcome::Abandoned && self.silent_for(now) >= SILENCE;
             return (self.queues_for(age / 4) || is_jammed).then_some(age);
+        }
+        // Clients that arrive together also time out together, in less than the span. The answers just before the deadline fill it.
+        if let Some(Evidence { client_timeout, has_timeouts: true, .. }) = self.evidence
+            && ended.outcome == Outcome::Answered
+            && now - ended.arrived >= client_timeout * 3 / 4
+        {
+            return Some(client_timeout);
         }
         let is_crowded = ended.outcome == Outcome::Answered && requests >= CROWD;
         (is_crowded && self.queues_for(CROWD_TIMEOUT / 2)).then_some(CROWD_TIMEOUT)

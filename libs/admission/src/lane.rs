@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const CROWDED_WAIT: Duration = Duration::from_millis(100);
 /// The longest delay of a refusal, which leaves a margin to a timeout of one second. Less patient clients get a shorter one.
 const HELD_MAX: Duration = Duration::from_millis(650);
-/// Refusals begin this long after the window has taken effect, so a burst has none. Growth and saturation get no grace.
+/// Refusals begin this long after the window has taken effect, so a burst has none. Growth, saturation and timeouts get no grace.
 const GRACE: Duration = Duration::from_millis(500);
 /// The overload has ended when no request has waited too long for this time.
 const CALM: Duration = Duration::from_secs(5);
@@ -231,10 +231,11 @@ impl Lane {
         let requests = self.requests();
         let saturates = load.is_saturated && load.is_crowded_by(requests);
         let Some(overload) = &mut self.overload else {
-            let client_timeout = self.detector.judge(ended, requests, saturates, now);
-            let refusals = if saturates { Refusals::AtOnce } else { Refusals::None };
-            self.overload =
-                client_timeout.map(|client_timeout| Overload::new(client_timeout, refusals, now));
+            self.overload = self.detector.judge(ended, requests, saturates, now).map(|proof| {
+                let is_no_burst = saturates || proof.has_timeouts;
+                let refusals = if is_no_burst { Refusals::AtOnce } else { Refusals::None };
+                Overload::new(proof.client_timeout, refusals, now)
+            });
             return;
         };
         let lost_after = ended.lost_after(now);

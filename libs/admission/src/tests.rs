@@ -282,7 +282,7 @@ async fn a_crowd_without_timeouts_is_throttled() {
 async fn clients_without_timeouts_soon_get_an_answer_or_a_refusal() {
     let service = Service::new(1, 1, 40);
     let seen = service.closed_loop(PATIENT, 200, 0.0..40.0).await;
-    assert_eq!(seen.slow.iter().filter(|at| **at > 20.0).count(), 0);
+    assert_eq!(seen.slow.iter().filter(|at| **at > 11.0).count(), 0);
     assert!(seen.rate(20.0..40.0) >= 23.0, "{}", seen.rate(20.0..40.0));
 }
 
