@@ -540,8 +540,8 @@ fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 2),
-        (Mistake::SilenceIsConsent, 1),
-        (Mistake::SessionsBeginWithWhatWasHeld, 11),
+        (Mistake::SilenceIsConsent, 0),
+        (Mistake::SessionsBeginWithWhatWasHeld, 62),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),
     ] {
