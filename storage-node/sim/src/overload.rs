@@ -17,7 +17,7 @@ use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource as _;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, CancellationReason};
 use stator_throughput::admission::{Caller, Kind, Scope};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -238,5 +238,30 @@ fn scans_that_are_answered_after_the_deadline_are_throttled() {
             tokio::join!(join_all((0..200).map(client)), history.findings_at(6.0));
         assert_eq!(late.iter().sum::<usize>(), 0);
         assert!(findings.iter().any(|it| it.what.contains("table loud")), "{findings:?}");
+    });
+}
+
+#[test]
+fn a_few_transactions_that_wait_for_locks_in_vain_are_not_throttled() {
+    simulate(async {
+        let (history, [table, _]) = History::begin(1, Bug::None).await;
+        let admission = &history.nodes.nodes[0].throughput.admission;
+        let transact = async |wins: bool| {
+            let admitted =
+                admission.admit(&table, Kind::TransactWrite, Scope::Table, Caller::default());
+            let wait = pin!(async {
+                sleep(history.nodes.random.jitter(TIMEOUT) + TIMEOUT / 2).await;
+                let conflict = ApiError::transaction_canceled(vec![CancellationReason::conflict()]);
+                if wins { Ok(()) } else { Err(conflict) }
+            });
+            admitted.await?.run(wait).await
+        };
+        let client = async |number: usize| {
+            sleep(history.nodes.random.jitter(TIMEOUT)).await;
+            for _ in 0..10 {
+                assert!(!transact(number % 4 == 3).await.is_err_and(|error| error.is_throttled()));
+            }
+        };
+        join_all((0..16).map(client)).await;
     });
 }

@@ -9,6 +9,7 @@ mod troubles;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -33,6 +34,8 @@ const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
 /// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
 const SLOW: Duration = Duration::from_millis(500);
 const SLOW_ROUND_TRIPS: u32 = 4;
+/// Fewer transactions that wait for locks in vain are no overload. They wait for a slow disk or network, or for a lock that stays.
+const CONVOY_MIN: usize = 64;
 /// A client that leaves sooner has its own reasons, such as a hedged request.
 const ABANDONED_AFTER: Duration = Duration::from_millis(200);
 
@@ -88,6 +91,8 @@ pub struct NodeAdmission {
     /// A change of the catalog removes those that are not in use.
     pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
     troubles: Mutex<Troubles>,
+    /// The transactions that write, and that run or wait for admission.
+    transactions: AtomicUsize,
 }
 
 /// A request that may start. Dropping it before the end of [`Admitted::run`] means that the client has gone.
@@ -126,6 +131,7 @@ impl NodeAdmission {
             admission,
             pacers: RwLock::default(),
             troubles: Mutex::default(),
+            transactions: AtomicUsize::new(0),
         }
     }
 
@@ -244,13 +250,15 @@ impl Admitted<'_> {
         watch.enter(Stage::Processor, Duration::ZERO);
         let paced = pacer.run(work, |busy| watch.enter(current_stage(), busy));
         let result = tracked(paced).await;
-        let mut outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
-        if result.as_ref().is_err_and(|error| self.has_waited_for_locks_in_vain(error)) {
-            // The wait for locks is a queue with a timeout. Its losses must limit the lane, or the waiters would keep each other from committing.
-            outcome = Outcome::TimedOut;
-            self.watch.times = StageTimes::only(Stage::Locks, self.watch.arrived.elapsed());
-        }
+        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
         self.watch.end = Ok(outcome);
+        let mut is_convoy = false;
+        if result.as_ref().is_err_and(|error| self.has_waited_for_locks_in_vain(error)) {
+            self.watch.end = Ok(Outcome::TimedOut);
+            self.watch.times = StageTimes::only(Stage::Locks, self.watch.arrived.elapsed());
+            // Waiters hold other locks. So many of them keep each other from committing, unless the lane limits them.
+            is_convoy = self.watch.node.transactions.load(Ordering::Relaxed) >= CONVOY_MIN;
+        }
         if result.is_err() && self.watch.stage == Stage::Compaction {
             // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
             self.watch.times.add(Stage::Compaction, SLOW);
@@ -258,7 +266,8 @@ impl Admitted<'_> {
         }
         // A page has no deadline once it runs. One that is answered after the deadline proves overload as a failure would.
         let is_late = self.watch.arrived.elapsed() >= self.waited() + REQUEST_TIMEOUT;
-        self.ticket.end(if is_late && result.is_ok() { Outcome::TimedOut } else { outcome });
+        let is_lost = is_convoy || (is_late && result.is_ok());
+        self.ticket.end(if is_lost { Outcome::TimedOut } else { outcome });
         result
     }
 
@@ -272,6 +281,9 @@ impl Admitted<'_> {
 
 impl<'a> Watch<'a> {
     fn begin(node: &'a NodeAdmission, table: &'a Table, kind: Kind) -> Self {
+        if kind == Kind::TransactWrite {
+            node.transactions.fetch_add(1, Ordering::Relaxed);
+        }
         let arrived = Instant::now();
         Self {
             node,
@@ -317,6 +329,9 @@ impl<'a> Watch<'a> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
+        if self.kind == Kind::TransactWrite {
+            self.node.transactions.fetch_sub(1, Ordering::Relaxed);
+        }
         if let Some(trouble) = self.trouble(self.arrived.elapsed()) {
             self.enter(Stage::Other, Duration::ZERO);
             let mut troubles = self.node.troubles.lock();
