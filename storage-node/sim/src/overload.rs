@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_admin_api::{Finding, Severity};
+use stator_admin_api::{Finding, Severity, Stage};
 use stator_catalog::Table;
 use stator_core::options::Upkeep;
 use stator_core::routing::REQUEST_TIMEOUT;
@@ -242,7 +242,7 @@ fn scans_that_are_answered_after_the_deadline_are_throttled() {
 }
 
 #[test]
-fn a_few_transactions_that_wait_for_locks_in_vain_are_not_throttled() {
+fn a_few_transactions_that_wait_for_locks_in_vain_are_reported_and_not_throttled() {
     simulate(async {
         let (history, [table, _]) = History::begin(1, Bug::None).await;
         let admission = &history.nodes.nodes[0].throughput.admission;
@@ -259,9 +259,11 @@ fn a_few_transactions_that_wait_for_locks_in_vain_are_not_throttled() {
         let client = async |number: usize| {
             sleep(history.nodes.random.jitter(TIMEOUT)).await;
             for _ in 0..10 {
-                assert!(!transact(number % 4 == 3).await.is_err_and(|error| error.is_throttled()));
+                assert!(!transact(number == 0).await.is_err_and(|error| error.is_throttled()));
             }
         };
         join_all((0..16).map(client)).await;
+        let stages = admission.troubled_requests().into_iter().map(|it| it.slowest_stage);
+        assert_eq!(Vec::from_iter(stages), [Stage::Locks]);
     });
 }

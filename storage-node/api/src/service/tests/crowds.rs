@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use stator_admin_api::Stage;
 use stator_core::options::Upkeep;
 use stator_database::Database;
 use stator_formats::FormatLevel;
@@ -42,7 +41,7 @@ async fn late_errors(node: &Arc<Database>, operation: &str, request: Value) -> V
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn transactions_that_wait_for_locks_in_vain_are_throttled_and_the_status_says_why() {
+fn transactions_that_wait_for_locks_in_vain_are_throttled_and_reported() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
         nodes.create_table(TABLE).await;
@@ -60,7 +59,7 @@ fn transactions_that_wait_for_locks_in_vain_are_throttled_and_the_status_says_wh
         let count = |code| errors.iter().filter(|error| error.code == code).count();
         assert_eq!(count(ErrorCode::TransactionCanceledException), 0);
         assert!(count(ErrorCode::ThrottlingException) > 0);
-        assert_eq!(Vec::from_iter(troubled.iter().map(|it| it.slowest_stage)), [Stage::Locks]);
+        assert!(matches!(&troubled[..], [table] if table.refused > 0), "{troubled:?}");
         nodes.stop().await;
     });
 }
