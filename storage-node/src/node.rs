@@ -33,7 +33,7 @@ use stator_engine::Engine;
 use stator_global::RegionTransport;
 use stator_kit::http::ServerMetrics;
 use stator_kit::ops::Readiness;
-use stator_kit::task::{EventLoop, TaskFailure, TaskOwner};
+use stator_kit::task::{TaskFailure, TaskOwner};
 use stator_replication::ReplicationMetrics;
 use stator_replication::rpc::AddressBook;
 use stator_scrub::startup::Repair;
@@ -60,8 +60,6 @@ use self::transport::Ways;
 use self::volume::Volume;
 use crate::error::StartError;
 
-/// Under load, replication takes about a quarter of a node's processor time. So one event loop serves four workers (ADR 0083).
-const WORKERS_FOR_EACH_LOOP: usize = 4;
 /// How long requests in flight may take to end after the node has stopped accepting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -283,13 +281,10 @@ impl Node {
 
 impl Tasks {
     fn new() -> Self {
-        let workers = tokio::runtime::Handle::current().metrics().num_workers();
-        let count = workers.div_ceil(WORKERS_FOR_EACH_LOOP);
-        let loops: Arc<[_]> = std::iter::repeat_with(EventLoop::default).take(count).collect();
         Self {
             clients: TaskOwner::new("clients"),
-            node: TaskOwner::with_event_loops("node", Arc::clone(&loops)),
-            groups: TaskOwner::with_event_loops("groups", loops),
+            node: TaskOwner::new("node"),
+            groups: TaskOwner::new("groups"),
             ops: TaskOwner::new("ops"),
         }
     }

@@ -8,6 +8,7 @@ mod client;
 mod coding;
 mod connection;
 mod connector;
+mod own_wakes;
 mod peer;
 mod proxy;
 mod response;

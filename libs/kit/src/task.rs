@@ -9,8 +9,6 @@
 //! A process that must shut down in an order (clients first, then the log) uses one owner for each stage.
 
 pub mod blocking;
-mod event_loop;
-pub(crate) mod own_wakes;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -20,9 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, abortable};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -34,20 +33,14 @@ use tracing::{Instrument as _, debug, debug_span, error, warn};
 /// crate that defines it, and a call costs one allocation. The future drops arguments that the body does not use at once.
 pub use async_recursion::async_recursion as boxed;
 
-pub use self::event_loop::EventLoop;
-
 /// A handle to a group of tasks that end together. Clones are handles to the same group.
 #[derive(Clone)]
 pub struct TaskOwner {
     inner: Arc<Inner>,
-    /// Where this handle starts its tasks. Without it, each is a task of the runtime.
-    event_loop: Option<EventLoop>,
 }
 
 struct Inner {
     name: &'static str,
-    /// The loops that [`TaskOwner::in_loop`] chooses from.
-    event_loops: Arc<[EventLoop]>,
     token: CancellationToken,
     /// Counts foreground tasks only: a shutdown waits for these.
     foreground: TaskTracker,
@@ -62,11 +55,6 @@ struct Running {
     tasks: BTreeMap<u64, (&'static str, Kind, AbortHandle)>,
     /// Set when a shutdown has aborted the tasks. No task may start any more.
     closed: bool,
-}
-
-enum AbortHandle {
-    OfRuntime(tokio::task::AbortHandle),
-    OfLoop(futures::future::AbortHandle),
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -126,38 +114,14 @@ impl TaskOwner {
     /// An owner of no tasks yet.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
-        Self::with_event_loops(name, Arc::default())
-    }
-
-    /// An owner whose tasks may also run in `event_loops`. Several owners can share them.
-    #[must_use]
-    pub fn with_event_loops(name: &'static str, event_loops: Arc<[EventLoop]>) -> Self {
         let inner = Inner {
             name,
-            event_loops,
             token: CancellationToken::new(),
             foreground: TaskTracker::new(),
             running: Mutex::default(),
             failure: watch::channel(None).0,
         };
-        Self { inner: Arc::new(inner), event_loop: None }
-    }
-
-    /// Returns a handle that starts its tasks in the event loop for `key`, if this owner has loops. Such tasks must not block.
-    #[must_use]
-    pub fn in_loop(&self, key: u64) -> Self {
-        let loops = &self.inner.event_loops;
-        let at = key.checked_rem(loops.len() as u64).and_then(|at| usize::try_from(at).ok());
-        Self {
-            inner: Arc::clone(&self.inner),
-            event_loop: at.and_then(|at| loops.get(at)).cloned(),
-        }
-    }
-
-    /// Returns the loop in which this handle starts its tasks.
-    #[must_use]
-    pub fn event_loop(&self) -> Option<&EventLoop> {
-        self.event_loop.as_ref()
+        Self { inner: Arc::new(inner) }
     }
 
     /// Cancelled when the shutdown begins. Foreground tasks watch it and end.
@@ -234,9 +198,7 @@ impl TaskOwner {
                 Err(panic) => owner.report_failure(name, &panic_message(panic.as_ref())),
             }
         });
-        running
-            .tasks
-            .insert(id, (name, Kind::Foreground, AbortHandle::OfRuntime(handle.abort_handle())));
+        running.tasks.insert(id, (name, Kind::Foreground, handle.abort_handle()));
         receiver
     }
 
@@ -314,18 +276,9 @@ impl TaskOwner {
                 owner.report_failure(name, &panic_message(panic.as_ref()));
             }
         };
-        let handle = match &self.event_loop {
-            Some(event_loop) => {
-                let (task, handle) = abortable(supervised.instrument(span));
-                event_loop.spawn(Box::pin(task.map(drop)));
-                AbortHandle::OfLoop(handle)
-            }
-            #[expect(clippy::disallowed_methods, reason = "the one place tasks are started")]
-            None => {
-                AbortHandle::OfRuntime(tokio::spawn(supervised.instrument(span)).abort_handle())
-            }
-        };
-        running.tasks.insert(id, (name, kind, handle));
+        #[expect(clippy::disallowed_methods, reason = "the one place tasks are started")]
+        let handle = tokio::spawn(supervised.instrument(span));
+        running.tasks.insert(id, (name, kind, handle.abort_handle()));
     }
 
     fn running_foreground(&self) -> Vec<&'static str> {
@@ -342,10 +295,7 @@ impl TaskOwner {
             std::mem::take(&mut running.tasks)
         };
         for (_, _, handle) in late.into_values() {
-            match handle {
-                AbortHandle::OfRuntime(handle) => handle.abort(),
-                AbortHandle::OfLoop(handle) => handle.abort(),
-            }
+            handle.abort();
         }
     }
 }

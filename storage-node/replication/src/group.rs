@@ -119,7 +119,7 @@ impl GroupHandle {
         (lease, check_quorum): (Arc<Lease>, Arc<CheckQuorum>),
         resources: &Resources,
     ) -> Self {
-        let owner = resources.in_loop_of(group);
+        let owner = resources.owner.clone();
         let inner = Inner {
             group,
             node: resources.node,

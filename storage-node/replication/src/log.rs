@@ -141,7 +141,7 @@ fn start_writer(options: LogOptions<'_>, recovered: Recovered) -> io::Result<Kee
     );
     writer.open_segment()?;
     match execution {
-        Execution::Threads => turns::spawn(writer, requests, owner)?,
+        Execution::Threads => turns::spawn(writer, requests, owner),
         Execution::Simulated { sync_time, .. } => {
             owner.spawn("log writer", turns::run_simulated(writer, requests, sync_time));
         }

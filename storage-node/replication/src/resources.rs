@@ -7,7 +7,7 @@ use stator_kit::clock::WallClock;
 use stator_kit::task::TaskOwner;
 
 use crate::gate::Gate;
-use crate::ids::{GroupId, NodeId};
+use crate::ids::NodeId;
 use crate::levels::Levels;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
@@ -70,7 +70,7 @@ impl Resources {
         let timeout = timing.heartbeat_interval;
         let links = Arc::new(Links::default());
         let way = (transport.clone(), links.clone());
-        let prober = Prober::new(node_id, way, gate.clone(), owner.in_loop(0), timeout);
+        let prober = Prober::new(node_id, way, gate.clone(), owner.clone(), timeout);
         let resources = Self {
             node: node_id,
             prober: Arc::new(prober),
@@ -94,10 +94,5 @@ impl Resources {
             execution,
         };
         (resources, groups, seed)
-    }
-
-    /// Returns the owner of the short tasks of `group`, which share an event loop (ADR 0083).
-    pub(crate) fn in_loop_of(&self, group: GroupId) -> TaskOwner {
-        self.owner.in_loop(group.0.into())
     }
 }

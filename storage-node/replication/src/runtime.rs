@@ -1,13 +1,12 @@
 //! The runtime that openraft runs on: tokio, with random numbers that a simulation can seed.
 //!
-//! Openraft does not report a panic in one of its tasks, so [`supervise`] does. It also puts these tasks into the group's event loop.
-//! On a thread with a seed, random numbers follow from the seed, so that election timeouts repeat in a simulation. Everything else is
-//! openraft's own tokio runtime.
+//! Openraft does not report a panic in one of its tasks, so [`supervise`] does. Everything else but the random numbers is openraft's own tokio runtime. On a thread with a seed, random numbers follow from the
+//! seed, so that election timeouts repeat in a simulation.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::future::Future;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,32 +15,23 @@ use openraft::type_config::AsyncRuntime;
 use openraft::{OptionalSend, TokioRuntime};
 use rand::rngs::StdRng;
 use rand::{SeedableRng as _, TryRng};
-use stator_kit::task::EventLoop;
-use tokio::sync::oneshot;
 
 thread_local! {
     static SEEDED: RefCell<Option<StdRng>> = const { RefCell::new(None) };
 }
 
-/// Where the tasks of one group run, and who hears of their panics.
-struct Supervisor {
-    event_loop: Option<EventLoop>,
-    on_panic: Box<dyn Fn() + Send + Sync>,
-}
+type OnPanic = Arc<dyn Fn() + Send + Sync>;
 
 tokio::task_local! {
-    static SUPERVISOR: Arc<Supervisor>;
+    static ON_PANIC: OnPanic;
 }
 
-/// Runs `start`. The tasks that openraft spawns from there, directly or through other tasks, run in `event_loop`. If one panics,
-/// `on_panic` is called.
+/// Runs `start`. Calls `on_panic` when a task panics that openraft spawns from there, directly or through other tasks.
 pub(crate) async fn supervise<T>(
-    event_loop: Option<EventLoop>,
     on_panic: impl Fn() + Send + Sync + 'static,
     start: impl Future<Output = T>,
 ) -> T {
-    let supervisor = Supervisor { event_loop, on_panic: Box::new(on_panic) };
-    SUPERVISOR.scope(Arc::new(supervisor), start).await
+    ON_PANIC.scope(Arc::new(on_panic), start).await
 }
 
 /// Makes Raft's random timeouts on this thread follow from `seed`. For simulations, which run on one thread.
@@ -91,8 +81,8 @@ impl TryRng for ThreadRandom {
 type Tokio = TokioRuntime;
 
 impl AsyncRuntime for RaftRuntime {
-    type JoinError = oneshot::error::RecvError;
-    type JoinHandle<T: OptionalSend + 'static> = oneshot::Receiver<T>;
+    type JoinError = <Tokio as AsyncRuntime>::JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
@@ -108,21 +98,14 @@ impl AsyncRuntime for RaftRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let (output, handle) = oneshot::channel();
-        let Ok(supervisor) = SUPERVISOR.try_with(Arc::clone) else {
-            drop(Tokio::spawn(future.map(|value| drop(output.send(value)))));
-            return handle;
-        };
-        let task = AssertUnwindSafe(Box::pin(future)).catch_unwind().map(|ended| match ended {
-            Ok(value) => drop(output.send(value)),
-            Err(_panic) => SUPERVISOR.with(|supervisor| (supervisor.on_panic)()),
+        let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return Tokio::spawn(future) };
+        let task = AssertUnwindSafe(Box::pin(future)).catch_unwind().map(|ended| {
+            ended.unwrap_or_else(|panic| {
+                ON_PANIC.with(|on_panic| on_panic());
+                resume_unwind(panic)
+            })
         });
-        let task = Box::pin(SUPERVISOR.scope(Arc::clone(&supervisor), task));
-        match &supervisor.event_loop {
-            Some(event_loop) => event_loop.spawn(task),
-            None => drop(Tokio::spawn(task)),
-        }
-        handle
+        Tokio::spawn(ON_PANIC.scope(on_panic, task))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -147,9 +130,8 @@ impl AsyncRuntime for RaftRuntime {
         Tokio::timeout_at(deadline, future)
     }
 
-    /// Nothing aborts these tasks, so one that ends without its output has panicked.
-    fn is_panic(_: &Self::JoinError) -> bool {
-        true
+    fn is_panic(join_error: &Self::JoinError) -> bool {
+        Tokio::is_panic(join_error)
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

@@ -18,7 +18,7 @@ use stator_kit::tls::ReloadingServerConfig;
 use stator_kit::trace::Trace;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tonic::Status;
 
 pub(super) use self::metered::Meter;
@@ -93,34 +93,22 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         };
         let server = Arc::clone(&server);
         owner.spawn("rpc connection", async move {
-            if let Err(error) = connection(stream, server, permit).await {
+            if let Err(error) = connection(stream, server).await {
                 tracing::debug!(%error, "a connection from another node ended");
             }
+            drop(permit);
         });
     }
 }
 
-/// Serves a connection, which holds `permit` until it ends. A stream goes on in the event loop.
-async fn connection(
-    tcp: TcpStream,
-    server: Arc<Server>,
-    permit: OwnedSemaphorePermit,
-) -> Result<(), ConnectionError> {
+async fn connection(tcp: TcpStream, server: Arc<Server>) -> Result<(), ConnectionError> {
     super::tune(&tcp)?;
     let opening = tokio::time::timeout(HANDSHAKE_TIMEOUT, open(tcp, &server));
     let Some(opened) = server.owner.token().run_until_cancelled(opening).await else {
         return Ok(());
     };
     match opened?? {
-        (socket, true) => {
-            server.owner.in_loop(0).spawn("rpc stream", async move {
-                if let Err(error) = stream::answer_calls(socket, server).await {
-                    tracing::debug!(%error, "a stream from another node ended");
-                }
-                drop(permit);
-            });
-            Ok(())
-        }
+        (socket, true) => Ok(stream::answer_calls(socket, server).await?),
         (socket, false) => serve_grpc(socket, server).await,
     }
 }

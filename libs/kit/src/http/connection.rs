@@ -27,7 +27,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use parking_lot::Mutex;
 
-use crate::task::own_wakes::OwnWakes;
+use super::own_wakes::OwnWakes;
 
 /// `DynamoDB` sends this header to HTTP/1.1 clients, too, although keeping the connection is their default.
 const KEEP_ALIVE: HeaderValue = HeaderValue::from_static("keep-alive");

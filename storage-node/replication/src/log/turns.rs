@@ -3,12 +3,10 @@
 //! A task gathers what all groups have submitted, and wakes the writer's thread once. After the sync, the thread wakes only that task,
 //! which answers all requests from inside the runtime. So a batch costs two wake-ups of threads, however many requests it has.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::time::Duration;
 
 use stator_kit::task::{TaskOwner, blocking};
-use tokio::io::AsyncReadExt as _;
-use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
 use super::writer::{Request, Writer, closes};
@@ -18,50 +16,31 @@ use super::writer::{Request, Writer, closes};
 const BATCH_SIZE_BYTES: usize = 4 << 20;
 
 /// Serves `requests` until the log is closed or all handles are gone.
-///
-/// # Errors
-/// If the process has no file descriptors left.
-pub(super) fn spawn(
-    mut writer: Writer,
-    mut requests: mpsc::Receiver<Request>,
-    owner: &TaskOwner,
-) -> io::Result<()> {
-    let (to_disk, mut batches) = mpsc::channel::<Vec<Request>>(1);
-    let (to_task, mut synced) = mpsc::channel(1);
-    // The thread wakes the task through a socket. If the channel woke it, tokio would also wake a second worker (ADR 0083).
-    let (mut signal, signalled) = std::os::unix::net::UnixStream::pair()?;
-    signalled.set_nonblocking(true)?;
-    let mut signalled = UnixStream::from_std(signalled)?;
+pub(super) fn spawn(mut writer: Writer, mut requests: mpsc::Receiver<Request>, owner: &TaskOwner) {
+    let ((to_disk, mut batches), (to_task, mut synced)) =
+        (mpsc::channel::<Vec<Request>>(1), mpsc::channel(1));
     drop(owner.spawn_blocking("log writer", move || {
         while let Some(batch) = blocking::recv(&mut batches) {
             let written = writer.begin(&batch);
             let result = writer.finish(&batch, written);
-            if blocking::send(&to_task, (batch, result)).is_err() || signal.write_all(&[0]).is_err()
-            {
+            if blocking::send(&to_task, (batch, result)).is_err() {
                 return;
             }
         }
     }));
-    owner.in_loop(0).spawn("log turns", async move {
-        let mut is_busy = false;
+    owner.spawn("log turns", async move {
         while let Some(first) = requests.recv().await {
-            // Lets every task run that can, so that all groups have seen what has arrived in this turn. A lone write saves that system call.
-            if is_busy || !requests.is_empty() {
-                tokio::task::yield_now().await;
-            }
+            // Lets every task run that can, so that all groups have seen what has arrived in this turn.
+            tokio::task::yield_now().await;
             if to_disk.send(gather(first, &mut requests)).await.is_err() {
                 return;
             }
-            // A read that does not fill its buffer tells tokio that the socket is empty. The channel decides, so an error does not matter.
-            drop(signalled.read(&mut [0; 2]).await);
             let Some((batch, result)) = synced.recv().await else { return };
-            is_busy = batch.len() > 1 || !requests.is_empty();
             if !complete(batch, &result) {
                 return;
             }
         }
     });
-    Ok(())
 }
 
 /// Serves `requests` with a pause in place of the disk's sync time. For the simulation, whose clock a thread would not follow.

@@ -88,7 +88,7 @@ impl Replication {
         let (prober, timing) = (resources.prober.clone(), resources.timing.clone());
         let heartbeats = heartbeats::run(groups.clone(), prober, timing);
         let token = resources.owner.token();
-        resources.owner.in_loop(0).spawn("heartbeats", async move {
+        resources.owner.spawn("heartbeats", async move {
             token.run_until_cancelled(heartbeats).await;
         });
         let replication = Self::new(groups, starter);
@@ -189,8 +189,7 @@ impl Starter {
             }
         };
         let raft = Raft::new(resources.node.0, raft_config, network, log.clone(), machine);
-        let event_loop = resources.in_loop_of(id).event_loop().cloned();
-        let raft: Raft = supervise(event_loop, on_panic, Box::pin(raft))
+        let raft: Raft = supervise(on_panic, Box::pin(raft))
             .await
             .map_err(|error| StartError::Raft { group: id, reason: error.to_string() })?;
         raft_metrics.get_or_init(|| raft.metrics());

@@ -51,11 +51,10 @@ pub(crate) async fn answer_calls(mut socket: Socket, server: Arc<Server>) -> io:
         std::future::pending::<Infallible>().await
     };
     let receive = |header, payload| callee.receive(header, payload);
-    let is_busy = || !callee.running.lock().is_empty();
     let ended = tokio::select! {
         biased;
         never = drain => match never {},
-        ended = callee.pipe.run(socket, &receive, &is_busy) => ended,
+        ended = callee.pipe.run(socket, &receive) => ended,
     };
     callee.running.lock().clear();
     ended
@@ -85,7 +84,7 @@ impl Callee {
         Ok(())
     }
 
-    /// A call gets a task of the runtime, because its handler may block on the disk. Raft's handlers do not, and share the event loop.
+    /// Each call gets a task, because a handler may block on the disk.
     fn start(
         self: &Arc<Self>,
         id: u64,
@@ -118,10 +117,7 @@ impl Callee {
             callee.running.lock().remove(&id);
             drop(permit);
         };
-        match service {
-            Service::Raft => self.server.owner.in_loop(0).spawn("rpc call", trace.scope(task)),
-            _ => self.server.owner.spawn("rpc call", trace.scope(task)),
-        }
+        self.server.owner.spawn("rpc call", trace.scope(task));
         Ok(())
     }
 

@@ -54,11 +54,11 @@ impl Caller {
         socket.write_all(&[PREFACE.as_slice(), &cluster.to_be_bytes()].concat()).await?;
         let caller = Arc::new(Self::default());
         let running = CloseOnDrop(Arc::clone(&caller));
-        owner.in_loop(0).spawn_background("rpc connection", async move {
+        owner.spawn_background("rpc connection", async move {
             let caller = &running.0;
-            let receive = |header, payload| caller.receive(header, payload);
-            let is_busy = || caller.calls.lock().waiting.len() > 1;
-            if let Err(error) = caller.pipe.run(socket, &receive, &is_busy).await {
+            if let Err(error) =
+                caller.pipe.run(socket, &|header, payload| caller.receive(header, payload)).await
+            {
                 tracing::debug!(%error, "a stream to another node ended");
             }
         });

@@ -18,10 +18,10 @@ use tokio::time::Instant;
 
 use super::super::body::read_answer;
 use super::super::connector::{ClientStream, Connector};
+use super::super::own_wakes::OwnWakes;
 use super::{BoxError, TrackedBody};
 use crate::collections::SeededHashMap;
 use crate::memory::{BUFFER_BYTES, Intake};
-use crate::task::own_wakes::OwnWakes;
 
 /// The server at the other end.
 type Server = (Scheme, Authority);

@@ -21,7 +21,7 @@ const AGAIN: u8 = 2;
 const TURNS_MAX: usize = 8;
 
 /// Handles the wakes of one future.
-pub(crate) struct OwnWakes {
+pub(super) struct OwnWakes {
     shared: Arc<Shared>,
     waker: Waker,
 }
@@ -47,7 +47,7 @@ impl Wake for Shared {
 }
 
 impl OwnWakes {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let shared = Arc::new(Shared::default());
         let waker = Waker::from(Arc::clone(&shared));
         Self { shared, waker }
@@ -55,7 +55,7 @@ impl OwnWakes {
 
     /// Calls `poll`, and calls it again while the future has woken itself. `poll` must poll the same future each time, with the
     /// context that it gets.
-    pub(crate) fn poll<T>(
+    pub(super) fn poll<T>(
         &self,
         cx: &mut Context<'_>,
         mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
