@@ -202,7 +202,7 @@ pub(crate) async fn names(client: &Client) -> Result<Vec<String>, CallError> {
     }
 }
 
-/// Of a table that the caller may not describe, the list has the name alone.
+/// Describes all tables. A table that the caller may not describe has only its name.
 pub(crate) async fn describe_all(client: &Client) -> Result<Vec<Value>> {
     let names = names(client).await?;
     let calls = names.iter().map(|name| async move { (name, describe(client, name).await) });

@@ -200,7 +200,7 @@ impl GlobalPlanner<'_> {
         global
     }
 
-    /// Adds `region` to the members, if its name is valid and the table has space for it.
+    /// Adds `region` to the members, if its name is valid and the table is below its limit of Regions.
     pub(super) fn add(self, global: &mut GlobalRow, region: &str) -> Result<(), ApiError> {
         check_region(region)?;
         add_member(global, region, self.planner.now_millis);

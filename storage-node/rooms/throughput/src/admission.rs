@@ -34,7 +34,7 @@ const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
 /// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
 const SLOW: Duration = Duration::from_millis(500);
 const SLOW_ROUND_TRIPS: u32 = 4;
-/// Fewer transactions that wait for locks in vain are no overload. They wait for a slow disk or network, or for a lock that stays.
+/// Lock timeouts count as overload only with this many transactions in flight. With fewer, the cause is a slow disk or a stuck lock.
 const CONVOY_MIN: usize = 64;
 /// A client that leaves sooner has its own reasons, such as a hedged request.
 const ABANDONED_AFTER: Duration = Duration::from_millis(200);
@@ -91,7 +91,7 @@ pub struct NodeAdmission {
     /// A change of the catalog removes those that are not in use.
     pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
     troubles: Mutex<Troubles>,
-    /// The transactions that write, and that run or wait for admission.
+    /// The number of write transactions that run or wait for admission.
     transactions: AtomicUsize,
 }
 

@@ -1,7 +1,7 @@
 //! The segments of a node, within a memory limit.
 //!
 //! A search reads all its segments each time. If they do not fit, evicting the oldest would make every search load every segment.
-//! So only idle segments are evicted, and a search reads from disk what has no space.
+//! So only idle segments are evicted, and a search reads from disk what does not fit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
