@@ -58,6 +58,8 @@ async fn observe(cluster: &NodeProcesses, counts: &Counts) {
         }
         sleep(TIMEOUT / 4).await;
     }
+    // Requests that arrived before the limit worked may be lost (ADR 0066), and the status can report before their timeout.
+    sleep(TIMEOUT).await;
     let (answered, lost) = (counts.answered.load(Relaxed), counts.lost.load(Relaxed));
     while counts.answered.load(Relaxed) < answered + 50 {
         let put = json!({"TableName": "quiet", "Item": {"pk": {"S": format!("{counts:?}")}}});
