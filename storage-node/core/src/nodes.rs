@@ -22,7 +22,12 @@ impl Cluster {
 
     /// Whether the cluster has no other node now.
     pub fn is_alone(&self) -> bool {
-        self.other_nodes().next().is_none()
+        let (state, me) = (self.catalog.current(), &self.identity);
+        if state.nodes.is_empty() {
+            return self.other_nodes().next().is_none();
+        }
+        // Requests ask this, so it copies no row.
+        !state.nodes.values().any(|node| is_other(node, me))
     }
 
     /// The number of nodes of the cluster, with this one.

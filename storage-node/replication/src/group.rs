@@ -210,8 +210,9 @@ impl GroupHandle {
     pub fn is_voter(&self) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let mut voters = metrics.membership_config.voter_ids();
-        voters.any(|voter| voter == self.inner.node.0)
+        // `voter_ids` would allocate seven times.
+        let mut voters = metrics.membership_config.get_joint_config().iter();
+        voters.any(|voters| voters.contains(&self.inner.node.0))
     }
 
     /// Keeps this node from evaluating in the group, even while it leads: [`GroupHandle::leadership`] is `None` then. For

@@ -26,14 +26,14 @@ pub struct AddressBook {
 #[derive(Debug)]
 struct Entry {
     /// The address according to the catalog or the flags.
-    registered: String,
+    registered: Arc<str>,
     /// The address at which the node was found, which overrides `registered`.
-    found: Option<String>,
+    found: Option<Arc<str>>,
 }
 
 impl Entry {
-    fn address(&self) -> String {
-        self.found.as_ref().unwrap_or(&self.registered).clone()
+    fn address(&self) -> &Arc<str> {
+        self.found.as_ref().unwrap_or(&self.registered)
     }
 }
 
@@ -66,7 +66,7 @@ impl AddressBook {
 
     /// Registers the address of a node. A changed address also clears the override of [`Self::note_found`].
     pub fn set(&self, node: NodeId, address: impl Into<String>) {
-        let (registered, mut addresses) = (address.into(), self.addresses.write());
+        let (registered, mut addresses) = (Arc::from(address.into()), self.addresses.write());
         if addresses.get(&node).is_none_or(|entry| entry.registered != registered) {
             addresses.insert(node, Entry { registered, found: None });
         }
@@ -74,20 +74,25 @@ impl AddressBook {
 
     /// Overrides the address of `node`, until a different address is registered for it.
     pub fn note_found(&self, node: NodeId, address: &str) {
-        let new = || Entry { registered: address.to_owned(), found: None };
-        self.addresses.write().entry(node).or_insert_with(new).found = Some(address.to_owned());
+        let new = || Entry { registered: address.into(), found: None };
+        self.addresses.write().entry(node).or_insert_with(new).found = Some(address.into());
     }
 
     /// Returns the address at which `node` is called. `None` if the book has none.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<String> {
-        self.addresses.read().get(&node).map(Entry::address)
+        self.shared(node).map(|address| address.to_string())
+    }
+
+    /// Returns the same address as [`Self::get`], without an allocation.
+    pub(super) fn shared(&self, node: NodeId) -> Option<Arc<str>> {
+        self.addresses.read().get(&node).map(Entry::address).cloned()
     }
 
     /// Returns the address of `node` that [`Self::set`] has registered.
     #[must_use]
     pub fn registered(&self, node: NodeId) -> Option<String> {
-        self.addresses.read().get(&node).map(|entry| entry.registered.clone())
+        self.addresses.read().get(&node).map(|entry| entry.registered.to_string())
     }
 
     /// Returns a placeholder id for calls of [`super::Service::Bootstrap`] to the unknown process at `address`.
@@ -95,7 +100,7 @@ impl AddressBook {
     pub fn contact(&self, address: &str) -> NodeId {
         let mut addresses = self.addresses.write();
         let contacts = || addresses.range(NodeId(CONTACTS.start)..NodeId(CONTACTS.end));
-        if let Some((known, _)) = contacts().find(|(_, entry)| entry.registered == address) {
+        if let Some((known, _)) = contacts().find(|(_, entry)| *entry.registered == *address) {
             return *known;
         }
         let next = contacts().next_back().map_or(CONTACTS.start, |(last, _)| last.0 + 1);
@@ -103,13 +108,17 @@ impl AddressBook {
         if let Some(oldest) = oldest.filter(|_| contacts().count() >= CONTACTS_MAX) {
             addresses.remove(&oldest);
         }
-        addresses.insert(NodeId(next), Entry { registered: address.to_owned(), found: None });
+        addresses.insert(NodeId(next), Entry { registered: address.into(), found: None });
         NodeId(next)
     }
 
     /// All entries, by id.
     #[must_use]
     pub fn all(&self) -> Vec<(NodeId, String)> {
-        self.addresses.read().iter().map(|(node, entry)| (*node, entry.address())).collect()
+        self.addresses
+            .read()
+            .iter()
+            .map(|(node, entry)| (*node, entry.address().to_string()))
+            .collect()
     }
 }

@@ -92,7 +92,7 @@ impl RpcClient {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, TransportError> {
-        self.inner.call(UNKNOWN, address.to_owned(), service, payload, deadline).await
+        self.inner.call(UNKNOWN, address, service, payload, deadline).await
     }
 }
 
@@ -106,10 +106,10 @@ impl Transport for RpcClient {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let inner = self.inner.clone();
         Box::pin(async move {
-            let Some(address) = inner.addresses.get(to) else {
+            let Some(address) = inner.addresses.shared(to) else {
                 return Err(not_sent(to, &"no address is known"));
             };
-            inner.call(to, address, service, payload, deadline).await
+            inner.call(to, &address, service, payload, deadline).await
         })
     }
 
@@ -144,7 +144,7 @@ impl Inner {
     async fn call(
         &self,
         to: NodeId,
-        address: String,
+        address: &str,
         service: Service,
         payload: Bytes,
         deadline: Instant,
@@ -155,12 +155,12 @@ impl Inner {
             && self.addresses.has_streams()
             && let Some(cluster) = self.addresses.cluster()
         {
-            let caller = in_time(to, deadline, self.stream(to, &address, cluster)).await?;
+            let caller = in_time(to, deadline, self.stream(to, address, cluster)).await?;
             if let Some(mut call) = caller.try_call(to, service, &payload) {
                 return match tokio::time::timeout_at(deadline, call.reply()).await {
                     Ok(Ok(Reply::Answer(answer))) => Ok(answer),
                     Ok(Ok(Reply::Parked { ticket })) => {
-                        let fetch = self.call_grpc(to, &address, FETCH_PATH, ticket, deadline);
+                        let fetch = self.call_grpc(to, address, FETCH_PATH, ticket, deadline);
                         // The call has been executed, even if the fetch was not sent.
                         Box::pin(fetch).await.map_err(|error| lost(to, &error))
                     }
@@ -170,7 +170,7 @@ impl Inner {
                 };
             }
         }
-        Box::pin(self.call_grpc(to, &address, service.path(), payload, deadline)).await
+        Box::pin(self.call_grpc(to, address, service.path(), payload, deadline)).await
     }
 
     async fn stream(
@@ -179,7 +179,10 @@ impl Inner {
         address: &str,
         cluster: u128,
     ) -> Result<Arc<Caller>, TransportError> {
-        let slot = Arc::clone(self.streams.lock().entry(address.to_owned()).or_default());
+        let known = self.streams.lock().get(address).cloned();
+        let slot = known.unwrap_or_else(|| {
+            Arc::clone(self.streams.lock().entry(address.to_owned()).or_default())
+        });
         let open = |slot: &Option<Arc<Caller>>| slot.clone().filter(|caller| !caller.is_closed());
         if let Some(caller) = open(&*slot.read().await) {
             return Ok(caller);

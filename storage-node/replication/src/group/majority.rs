@@ -57,6 +57,7 @@ impl GroupHandle {
     pub(super) fn is_only_voter(&self) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.voter_ids().all(|voter| voter == self.inner.node.0)
+        let mut voters = metrics.membership_config.get_joint_config().iter().flatten();
+        voters.all(|voter| *voter == self.inner.node.0)
     }
 }

@@ -58,9 +58,9 @@ impl Remembered {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let requests = self.requests.iter().map(|(_, outcome)| 20 + outcome.len()).sum::<usize>();
-        let mut out = BytesMut::with_capacity(17 + requests);
+        // `freeze` allocates again unless the capacity is exact.
         if let [(request, outcome)] = self.requests.as_slice() {
+            let mut out = BytesMut::with_capacity(33 + outcome.len());
             out.put_u8(ONE);
             out.put_u64(self.log_index);
             out.put_u128(request.0);
@@ -68,6 +68,8 @@ impl Remembered {
             out.put_slice(outcome);
             return out.freeze();
         }
+        let requests = self.requests.iter().map(|(_, outcome)| 20 + outcome.len()).sum::<usize>();
+        let mut out = BytesMut::with_capacity(17 + requests);
         out.put_u8(SEVERAL);
         out.put_u64(self.log_index);
         out.put_u64(self.hlc.0);
