@@ -29,13 +29,17 @@ pub(super) fn spawn(mut writer: Writer, mut requests: mpsc::Receiver<Request>, o
         }
     }));
     owner.spawn("log turns", async move {
+        let mut is_busy = false;
         while let Some(first) = requests.recv().await {
-            // Lets every task run that can, so that all groups have seen what has arrived in this turn.
-            tokio::task::yield_now().await;
+            // Lets every task run that can, so that all groups have seen what has arrived in this turn. A lone write saves that system call.
+            if is_busy || !requests.is_empty() {
+                tokio::task::yield_now().await;
+            }
             if to_disk.send(gather(first, &mut requests)).await.is_err() {
                 return;
             }
             let Some((batch, result)) = synced.recv().await else { return };
+            is_busy = batch.len() > 1 || !requests.is_empty();
             if !complete(batch, &result) {
                 return;
             }

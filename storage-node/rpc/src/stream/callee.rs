@@ -51,10 +51,11 @@ pub(crate) async fn answer_calls(mut socket: Socket, server: Arc<Server>) -> io:
         std::future::pending::<Infallible>().await
     };
     let receive = |header, payload| callee.receive(header, payload);
+    let is_busy = || !callee.running.lock().is_empty();
     let ended = tokio::select! {
         biased;
         never = drain => match never {},
-        ended = callee.pipe.run(socket, &receive) => ended,
+        ended = callee.pipe.run(socket, &receive, &is_busy) => ended,
     };
     callee.running.lock().clear();
     ended

@@ -56,9 +56,9 @@ impl Caller {
         let running = CloseOnDrop(Arc::clone(&caller));
         owner.spawn_background("rpc connection", async move {
             let caller = &running.0;
-            if let Err(error) =
-                caller.pipe.run(socket, &|header, payload| caller.receive(header, payload)).await
-            {
+            let receive = |header, payload| caller.receive(header, payload);
+            let is_busy = || caller.calls.lock().waiting.len() > 1;
+            if let Err(error) = caller.pipe.run(socket, &receive, &is_busy).await {
                 tracing::debug!(%error, "a stream to another node ended");
             }
         });

@@ -23,6 +23,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 pub(super) type OnFrame<'a> = &'a (dyn Fn(Header, Bytes) -> io::Result<()> + Sync);
 
+pub(super) type IsBusy<'a> = &'a (dyn Fn() -> bool + Sync);
+
 #[derive(Default)]
 pub(super) struct Pipe {
     queue: Mutex<Queue>,
@@ -33,6 +35,7 @@ pub(super) struct Pipe {
 #[derive(Default)]
 struct Queue {
     bytes: Vec<u8>,
+    frames: usize,
     is_closed: bool,
 }
 
@@ -49,6 +52,7 @@ impl Pipe {
         }
         let was_empty = queue.bytes.is_empty();
         frame::encode(header, payload, &mut queue.bytes);
+        queue.frames += 1;
         queue.is_closed = queue.bytes.len() > QUEUED_BYTES_MAX;
         drop(queue);
         if was_empty {
@@ -62,12 +66,18 @@ impl Pipe {
         self.has_work.notify_one();
     }
 
-    pub(super) async fn run(&self, socket: Socket, on_frame: OnFrame<'_>) -> io::Result<()> {
+    /// `is_busy` tells whether the stream has several open calls.
+    pub(super) async fn run(
+        &self,
+        socket: Socket,
+        on_frame: OnFrame<'_>,
+        is_busy: IsBusy<'_>,
+    ) -> io::Result<()> {
         let (reader, writer) = tokio::io::split(socket);
         tokio::select! {
             biased;
             error = self.keep_alive() => Err(error),
-            ended = self.write(writer) => ended,
+            ended = self.write(writer, is_busy) => ended,
             ended = self.read(reader, on_frame) => ended,
         }
     }
@@ -87,15 +97,18 @@ impl Pipe {
         }
     }
 
-    async fn write(&self, mut writer: WriteHalf<Socket>) -> io::Result<()> {
+    async fn write(&self, mut writer: WriteHalf<Socket>, is_busy: IsBusy<'_>) -> io::Result<()> {
         let mut batch = Vec::new();
         loop {
             self.has_work.notified().await;
-            // Other runnable tasks go first, and their frames join this write.
-            tokio::task::yield_now().await;
+            // Other runnable tasks go first, and their frames join this write. That costs a system call, which a lone frame saves.
+            if is_busy() || self.queue.lock().frames > 1 {
+                tokio::task::yield_now().await;
+            }
             let is_closed = {
                 let mut queue = self.queue.lock();
                 std::mem::swap(&mut queue.bytes, &mut batch);
+                queue.frames = 0;
                 queue.is_closed
             };
             writer.write_all(&batch).await?;

@@ -163,7 +163,9 @@ async fn pings_keep_an_idle_stream_open() {
     let mut opening = [0; 24];
     peer.read_exact(&mut opening).await.unwrap();
     assert_eq!(&opening, b"STATOR/3\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07");
-    timeout(TIMEOUT, pipe::Pipe::default().run(Box::new(peer), &|_, _| Ok(()))).await.unwrap_err();
+    timeout(TIMEOUT, pipe::Pipe::default().run(Box::new(peer), &|_, _| Ok(()), &|| false))
+        .await
+        .unwrap_err();
     assert!(!caller.is_closed());
 }
 
