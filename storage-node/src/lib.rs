@@ -9,3 +9,4 @@ pub mod config;
 pub mod error;
 pub mod log_targets;
 pub mod node;
+pub mod workers;
