@@ -3,14 +3,12 @@
 pub(crate) mod spread;
 
 use std::fs::File;
-use std::net::{TcpListener, UdpSocket};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use stator_kit::rng::{OsRandom, RandomSource as _};
+use stator_launcher::{Member, Server, write_root_key};
 use tokio::time::Instant;
 
 use crate::client::{Client, Key};
@@ -40,32 +38,8 @@ pub fn program(name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Where the ports of nodes are taken from. The kernel gives out higher ones by itself: while a node is down, a connection or
-/// another test could get such a port, and the node could not start again.
-const PORTS: Range<u16> = 12_000..28_000;
-
 /// Lines of each node's log that are shown after a failure.
 const LAST_LINES: usize = 15;
-
-/// A free port, reserved until this process ends.
-///
-/// The reservation is a UDP socket with the same number, as in every other suite. So no test takes the port of a stopped node.
-///
-/// # Errors
-/// If all ports are taken.
-pub fn free_port() -> Result<u16> {
-    for _ in PORTS {
-        let place = OsRandom.below(u64::from(PORTS.end - PORTS.start));
-        let address = ("127.0.0.1", PORTS.start + u16::try_from(place)?);
-        if let Ok(reservation) = UdpSocket::bind(address)
-            && TcpListener::bind(address).is_ok()
-        {
-            std::mem::forget(reservation);
-            return Ok(address.1);
-        }
-    }
-    anyhow::bail!("no free port in {PORTS:?}")
-}
 
 /// The key that every cluster of this module accepts.
 #[must_use]
@@ -85,14 +59,10 @@ pub struct NodeProcesses {
 }
 
 struct Node {
-    name: String,
-    api: u16,
-    rpc: u16,
-    admin: u16,
-    ops: u16,
+    member: Member,
     /// Whether the others have it in their `--peers`: from its first start until it is forgotten.
     is_known: bool,
-    process: Option<Child>,
+    process: Option<Server>,
 }
 
 impl NodeProcesses {
@@ -122,13 +92,10 @@ impl NodeProcesses {
         program: PathBuf,
         variables: Vec<(&'static str, String)>,
     ) -> Result<Self> {
-        let credentials = serde_json::json!({"credentials": [{
-            "accessKeyId": root_key().id, "secretAccessKey": root_key().secret, "principal": "root",
-        }]});
-        std::fs::write(folder.join("credentials.json"), credentials.to_string())
+        write_root_key(&folder.join("credentials.json"), &root_key().id, &root_key().secret)
             .context("cannot write the credentials file")?;
         let mut cluster = Self { folder: folder.to_owned(), program, variables, nodes: Vec::new() };
-        cluster.add_nodes(count)?;
+        cluster.add_nodes(count);
         for node in &mut cluster.nodes {
             node.is_known = true;
         }
@@ -139,22 +106,10 @@ impl NodeProcesses {
     }
 
     /// Makes room for more nodes, with clients for them. [`NodeProcesses::start_node`] then lets each one join the cluster.
-    ///
-    /// # Errors
-    /// If there are no free ports.
-    pub fn add_nodes(&mut self, count: usize) -> Result<()> {
-        for number in self.count()..self.count() + count {
-            self.nodes.push(Node {
-                name: format!("node-{number}"),
-                api: free_port()?,
-                rpc: free_port()?,
-                admin: free_port()?,
-                ops: free_port()?,
-                is_known: false,
-                process: None,
-            });
-        }
-        Ok(())
+    pub fn add_nodes(&mut self, count: usize) {
+        let node =
+            |number| Node { member: Member::numbered(number), is_known: false, process: None };
+        self.nodes.extend((self.count()..self.count() + count).map(node));
     }
 
     /// Takes a node that has left the cluster out of the `--peers` of later starts.
@@ -172,7 +127,7 @@ impl NodeProcesses {
     /// Returns the data directory of a node.
     #[must_use]
     pub fn volume(&self, number: usize) -> PathBuf {
-        let name = self.nodes.get(number).map_or("", |node| &node.name);
+        let name = self.nodes.get(number).map_or("", |node| &node.member.name);
         self.folder.join(name)
     }
 
@@ -185,13 +140,13 @@ impl NodeProcesses {
         let mut child = node.process.take().context("the node does not run")?;
         let start = Instant::now();
         while start.elapsed() < limit {
-            if let Some(status) = child.try_wait().context("cannot wait")? {
+            if let Some(status) = child.ended().context("cannot wait")? {
                 return Ok(status.success());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         node.process = Some(child);
-        anyhow::bail!("{} runs on", node.name)
+        anyhow::bail!("{} runs on", node.member.name)
     }
 
     /// Starts a node on its volume, unless it runs already.
@@ -205,35 +160,26 @@ impl NodeProcesses {
         }
         node.is_known = true;
         let peers = self.nodes.iter().filter(|node| node.is_known);
-        let peers: Vec<_> =
-            peers.map(|node| format!("{}=127.0.0.1:{}", node.name, node.rpc)).collect();
+        let peers = Vec::from_iter(peers.map(|node| node.member.peer())).join(",");
         let folder = self.folder.clone();
         let node = self.nodes.get_mut(number).context("no such node")?;
         let log = File::options()
             .create(true)
             .append(true)
-            .open(folder.join(format!("{}.log", node.name)))
+            .open(folder.join(format!("{}.log", node.member.name)))
             .context("cannot open a log")?;
         let errors = log.try_clone().context("cannot share a log")?;
-        let child = Command::new(&self.program)
-            .arg("serve")
-            .args(["--node-name", &node.name, "--rack", &format!("rack-{number}"), "--insecure"])
-            .args(["--peers", &peers.join(",")])
-            .arg("--data-dir")
-            .arg(folder.join(&node.name))
-            .arg("--credentials-file")
-            .arg(folder.join("credentials.json"))
-            .args(["--api-listen", &format!("127.0.0.1:{}", node.api)])
-            .args(["--rpc-listen", &format!("127.0.0.1:{}", node.rpc)])
-            .args(["--admin-listen", &format!("127.0.0.1:{}", node.admin)])
-            .args(["--ops-listen", &format!("127.0.0.1:{}", node.ops)])
+        let (volume, credentials) =
+            (folder.join(&node.member.name), folder.join("credentials.json"));
+        let mut command = Command::new(&self.program);
+        command
+            .args(node.member.arguments(&volume, &credentials, &peers))
+            .arg("--insecure")
             .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(log)
-            .stderr(errors)
-            .spawn()
-            .context("cannot start storage-node")?;
-        node.process = Some(child);
+            .stderr(errors);
+        node.process = Some(Server::start(&mut command).context("cannot start storage-node")?);
         Ok(())
     }
 
@@ -249,10 +195,7 @@ impl NodeProcesses {
     /// If there is no such process.
     pub fn kill(&mut self, number: usize) -> Result<()> {
         let node = self.nodes.get_mut(number).context("no such node")?;
-        let mut child = node.process.take().context("the node does not run")?;
-        child.kill().context("cannot kill")?;
-        child.wait().context("cannot wait for a killed process")?;
-        Ok(())
+        node.process.take().map(drop).context("the node does not run")
     }
 
     /// Ends a node with SIGTERM and waits until it has drained.
@@ -271,22 +214,18 @@ impl NodeProcesses {
     /// # Errors
     /// If there is no such process.
     pub fn signal(&self, number: usize, signal: &str) -> Result<()> {
+        Ok(self.process(number)?.signal(signal)?)
+    }
+
+    fn process(&self, number: usize) -> Result<&Server> {
         let node = self.nodes.get(number).context("no such node")?;
-        let child = node.process.as_ref().context("the node does not run")?;
-        let status = Command::new("kill")
-            .args([&format!("-{signal}"), &child.id().to_string()])
-            .status()
-            .context("cannot run kill")?;
-        ensure!(status.success(), "kill -{signal} failed");
-        Ok(())
+        node.process.as_ref().context("the node does not run")
     }
 
     /// # Errors
     /// If there is no such process.
     pub fn pid(&self, number: usize) -> Result<u32> {
-        let node = self.nodes.get(number).context("no such node")?;
-        let child = node.process.as_ref().context("the node does not run")?;
-        Ok(child.id())
+        Ok(self.process(number)?.id())
     }
 
     /// Removes the volume of a node that does not run.
@@ -296,7 +235,8 @@ impl NodeProcesses {
     pub fn wipe(&self, number: usize) -> Result<()> {
         let node = self.nodes.get(number).context("no such node")?;
         ensure!(node.process.is_none(), "the node runs");
-        std::fs::remove_dir_all(self.folder.join(&node.name)).context("cannot remove a volume")
+        std::fs::remove_dir_all(self.folder.join(&node.member.name))
+            .context("cannot remove a volume")
     }
 
     /// How many files a node has open, sockets included.
@@ -304,36 +244,34 @@ impl NodeProcesses {
     /// # Errors
     /// If it does not run.
     pub fn open_files(&self, number: usize) -> Result<usize> {
-        let node = self.nodes.get(number).context("no such node")?;
-        let child = node.process.as_ref().context("the node does not run")?;
-        let files = std::fs::read_dir(format!("/proc/{}/fd", child.id()));
+        let files = std::fs::read_dir(format!("/proc/{}/fd", self.pid(number)?));
         Ok(files.context("cannot list open files")?.count())
     }
 
     /// A client of one node's DynamoDB API.
     #[must_use]
     pub fn client(&self, number: usize) -> Client {
-        let port = self.nodes.get(number).map_or(0, |node| node.api);
+        let port = self.nodes.get(number).map_or(0, |node| node.member.api);
         Client::new(&format!("http://127.0.0.1:{port}"), Some(root_key()))
     }
 
     /// A client of one node's admin API.
     #[must_use]
     pub fn admin(&self, number: usize) -> Client {
-        let port = self.nodes.get(number).map_or(0, |node| node.admin);
+        let port = self.nodes.get(number).map_or(0, |node| node.member.admin);
         Client::new(&format!("http://127.0.0.1:{port}"), Some(root_key()))
     }
 
     /// Returns the host and port at which a node serves its metrics and probes.
     #[must_use]
     pub fn ops_address(&self, number: usize) -> String {
-        format!("127.0.0.1:{}", self.nodes.get(number).map_or(0, |node| node.ops))
+        format!("127.0.0.1:{}", self.nodes.get(number).map_or(0, |node| node.member.ops))
     }
 
     /// Returns the whole log of a node. It is empty if the file cannot be read.
     #[must_use]
     pub fn log(&self, number: usize) -> String {
-        let name = self.nodes.get(number).map_or("", |node| &node.name);
+        let name = self.nodes.get(number).map_or("", |node| &node.member.name);
         std::fs::read_to_string(self.folder.join(format!("{name}.log"))).unwrap_or_default()
     }
 
@@ -374,12 +312,6 @@ impl Drop for NodeProcesses {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{}", self.last_lines());
-        }
-        for node in &mut self.nodes {
-            if let Some(mut child) = node.process.take() {
-                child.kill().ok();
-                child.wait().ok();
-            }
         }
     }
 }

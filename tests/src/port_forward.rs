@@ -116,7 +116,7 @@ mod tests {
     use std::net::TcpStream;
 
     use super::*;
-    use crate::node_processes::free_port;
+    use stator_launcher::free_port;
 
     /// The pod is pending at the first start. Each later start answers one connection with its number. Then the second start
     /// exits, the third hangs, and the fourth keeps listening.
@@ -148,7 +148,7 @@ time.sleep(120)
 
     #[test]
     fn the_port_serves_again_after_kubectl_exits_or_hangs_until_the_drop() {
-        let (port, starts) = (free_port().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let (port, starts) = (free_port(), tempfile::NamedTempFile::new().unwrap());
         let mut kubectl = Command::new("python3");
         kubectl.args(["-c", KUBECTL, &port.to_string()]).arg(starts.path());
         let forward = PortForward::start(kubectl, Duration::from_secs(60)).unwrap();

@@ -5,7 +5,7 @@ use std::{
     fs::{self, File},
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
     sync::Arc,
     time::Duration,
 };
@@ -19,6 +19,7 @@ use stator_kit::{
     sigv4::AccessKey,
     task::TaskOwner,
 };
+use stator_launcher::Server;
 use stator_operator::{
     controller::table::reconcile_table,
     service::{
@@ -74,17 +75,8 @@ impl Clients for Redirected {
     }
 }
 
-/// A storage node. Dropping it kills the process.
-struct Node(Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        drop((self.0.kill(), self.0.wait()));
-    }
-}
-
 /// Starts a node with an empty volume in `folder`. Returns it with its API and admin endpoints.
-async fn start_node(folder: &Path, store: &str) -> (Node, [Endpoint; 2]) {
+async fn start_node(folder: &Path, store: &str) -> (Server, [Endpoint; 2]) {
     fs::create_dir_all(folder).unwrap();
     let entry =
         json!({"accessKeyId": "operator", "secretAccessKey": "secret", "principal": "operator"});
@@ -98,7 +90,7 @@ async fn start_node(folder: &Path, store: &str) -> (Node, [Endpoint; 2]) {
     command.args(["--node-name=default-storage-a-0", "--peers=default-storage-a-0=127.0.0.1:1"]);
     command.args(["api", "admin", "ops"].map(|port| format!("--{port}-listen=127.0.0.1:0")));
     command.args(["--rack=a", "--archive-seconds=1", "--backup-store", store]);
-    let (node, until) = (Node(command.spawn().unwrap()), Instant::now() + LIMIT);
+    let (node, until) = (Server::start(&mut command).unwrap(), Instant::now() + LIMIT);
     loop {
         let log = fs::read_to_string(folder.join("log")).unwrap();
         let endpoint = |server: &str| {
@@ -119,7 +111,7 @@ struct Namespace {
     world: World,
     client: Client,
     admin: Arc<dyn AdminService>,
-    _node: Node,
+    _node: Server,
 }
 
 impl Namespace {

@@ -1,8 +1,7 @@
 //! Starts nodes as processes, and speaks DynamoDB JSON to them.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,33 +10,15 @@ use http::{Request, StatusCode};
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ClientOptions, HttpClient};
-use stator_kit::rng::{OsRandom, RandomSource as _};
 use stator_kit::sigv4::{AccessKey, Signer};
 use stator_kit::task::TaskOwner;
+use stator_launcher::{Member, Server, dev_arguments, write_root_key};
+pub(crate) use stator_launcher::{free_port, loopback};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 /// Longest wait for anything that must happen.
 pub(crate) const SOON: Duration = Duration::from_secs(90);
-
-/// A free port, reserved until this process ends. It is below the ports that the system gives to outgoing connections.
-///
-/// The reservation is a UDP socket with the same number, as in every other suite. So no test takes the port of a stopped node.
-pub(crate) fn free_port() -> u16 {
-    loop {
-        let port = 10_000 + u16::try_from(OsRandom.below(20_000)).unwrap();
-        if let Ok(reservation) = UdpSocket::bind(loopback(port))
-            && TcpListener::bind(loopback(port)).is_ok()
-        {
-            std::mem::forget(reservation);
-            return port;
-        }
-    }
-}
-
-pub(crate) fn loopback(port: u16) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], port))
-}
 
 /// A node on loopback that is ready, on a directory of its own, and a client for it.
 pub(crate) async fn dev() -> (TempDir, Process, Arc<Client>) {
@@ -52,7 +33,7 @@ pub(crate) async fn dev() -> (TempDir, Process, Arc<Client>) {
 pub(crate) struct Process {
     /// The program under test, unless the node is of another release.
     pub(crate) program: PathBuf,
-    child: Option<Child>,
+    child: Option<Server>,
     pub(crate) args: Vec<String>,
     /// A process whose file systems this one sees, see [`crate::small_disk::SmallDisk`].
     sees: Option<u32>,
@@ -80,12 +61,7 @@ impl Process {
 
     fn start_dev(program: PathBuf, sees: Option<u32>, data_dir: &Path) -> Self {
         let (api, ops) = (free_port(), free_port());
-        let args = vec![
-            "dev".to_owned(),
-            format!("--data-dir={}", data_dir.display()),
-            format!("--listen={}", loopback(api)),
-            format!("--ops-listen={}", loopback(ops)),
-        ];
+        let args = dev_arguments(data_dir, api, ops);
         let mut process = Self { program, child: None, args, sees, api, ops, admin: 0, rpc: 0 };
         process.start();
         process
@@ -115,30 +91,23 @@ impl Process {
 
     /// Runs `command` as the process of this node.
     pub(crate) fn spawn(&mut self, command: &mut Command) {
-        self.child = Some(command.spawn().unwrap());
+        self.child = Some(Server::start(command).unwrap());
     }
 
     /// SIGKILL, as a crash.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        self.child = None;
     }
 
     /// Sends a signal, such as `STOP`.
     pub(crate) fn signal(&self, name: &str) {
-        let id = self.child.as_ref().unwrap().id().to_string();
-        assert!(Command::new("kill").args([format!("-{name}"), id]).status().unwrap().success());
+        self.child.as_ref().unwrap().signal(name).unwrap();
     }
 
     /// Sends SIGTERM, and returns whether the process ended well.
     pub(crate) fn terminate(&mut self) -> bool {
-        let Some(mut child) = self.child.take() else {
-            return false;
-        };
-        let id = child.id().to_string();
-        Command::new("kill").args(["-TERM", &id]).status().unwrap();
+        let Some(child) = self.child.take() else { return false };
+        child.signal("TERM").unwrap();
         child.wait().unwrap().success()
     }
 
@@ -149,7 +118,7 @@ impl Process {
 
     /// Starts the process again if it has ended by itself, as a supervisor does.
     pub(crate) fn supervise(&mut self) {
-        if self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_some()) {
+        if self.child.as_mut().is_some_and(|child| child.ended().unwrap().is_some()) {
             self.start();
         }
     }
@@ -172,12 +141,6 @@ impl Process {
 
     pub(crate) async fn wait_ready(&self, client: &Client) {
         eventually("ready", || async { self.ready(client).await.is_ok() }).await;
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -461,11 +424,7 @@ impl Cluster {
     }
 
     fn start_in(dir: TempDir, count: usize, flags: impl Fn(usize) -> Vec<String>) -> Self {
-        let credentials = dir.path().join("credentials.json");
-        let file = json!({"credentials": [
-            {"accessKeyId": KEY_ID, "secretAccessKey": SECRET, "principal": "root"},
-        ]});
-        std::fs::write(&credentials, file.to_string()).unwrap();
+        write_root_key(&dir.path().join("credentials.json"), KEY_ID, SECRET).unwrap();
         let rpc: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let peers: Vec<String> = rpc
             .iter()
@@ -481,19 +440,10 @@ impl Cluster {
 
     /// Starts one more process, on a directory of its own.
     pub(crate) fn add(&mut self, name: &str, rpc: u16, peers: &str, more: &[String]) {
-        let (at, api, ops, admin) = (self.nodes.len(), free_port(), free_port(), free_port());
-        let mut args = vec![
-            "serve".to_owned(),
-            format!("--data-dir={}", self.data_dir(at).display()),
-            format!("--node-name={name}"),
-            format!("--rack=rack-{at}"),
-            format!("--peers={peers}"),
-            format!("--credentials-file={}", self.credentials_file().display()),
-            format!("--api-listen={}", loopback(api)),
-            format!("--rpc-listen={}", loopback(rpc)),
-            format!("--admin-listen={}", loopback(admin)),
-            format!("--ops-listen={}", loopback(ops)),
-        ];
+        let at = self.nodes.len();
+        let member = Member { name: name.to_owned(), rpc, ..Member::numbered(at) };
+        let mut args = member.arguments(&self.data_dir(at), &self.credentials_file(), peers);
+        let Member { api, ops, admin, .. } = member;
         args.extend_from_slice(more);
         let program = PathBuf::from(PROGRAM);
         let mut process = Process { program, child: None, args, sees: None, api, ops, admin, rpc };

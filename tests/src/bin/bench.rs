@@ -26,12 +26,12 @@ mod contention;
 mod counts;
 #[path = "bench/deletion.rs"]
 mod deletion;
-#[path = "bench/floor.rs"]
-mod floor;
 #[path = "bench/insights.rs"]
 mod insights;
 #[path = "bench/latency.rs"]
 mod latency;
+#[path = "bench/load_curve.rs"]
+mod load_curve;
 #[path = "bench/machine.rs"]
 mod machine;
 #[path = "bench/network.rs"]
@@ -132,6 +132,9 @@ pub(crate) struct Options {
     /// clients. A short run is `--overload 600 --seconds 8 --only counter`.
     #[arg(long, value_name = "CLIENTS", num_args = 0..=1, default_missing_value = "6000")]
     overload: Option<usize>,
+    /// Instead of all rows, offers the workload `sessions` rising rates for `--seconds` each, up to twice its capacity.
+    #[arg(long)]
+    load: bool,
     /// Instead of all rows, measures many clients on one item and on four accounts.
     #[arg(long)]
     contention: bool,
@@ -142,11 +145,8 @@ pub(crate) struct Options {
     /// Instead of all rows, compares Stator with this etcd program and with Redis.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out"])]
     etcd: Option<PathBuf>,
-    /// Adds rows for this program, which does the least that a replicated write must do.
-    #[arg(long, requires = "etcd")]
-    floor: Option<PathBuf>,
     /// With `--etcd`, compares the latency at a fixed rate of new items instead, for `--seconds` on each side.
-    #[arg(long, requires = "etcd", conflicts_with_all = ["only", "floor", "baseline_dir"])]
+    #[arg(long, requires = "etcd", conflicts_with_all = ["only", "baseline_dir"])]
     steady: bool,
     /// Adds rows for three nodes of the build in this folder.
     #[arg(long, requires = "etcd")]
@@ -156,8 +156,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BINDIR")]
     #[arg(conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "latency"])]
     postgres: Option<PathBuf>,
-    /// With `--postgres`, also draws the rates into this SVG file.
-    #[arg(long, value_name = "FILE", requires = "postgres")]
+    /// With `--postgres`, `--redis` or `--load`, also draws the figures into this SVG file.
+    #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
     /// Instead of all rows, measures latency at a fixed rate on a table with this many items.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "only"])]
@@ -168,7 +168,7 @@ pub(crate) struct Options {
     /// Measures only rows whose name contains this text, and prints them without writing the page. Repeatable.
     #[arg(long)]
     only: Vec<String>,
-    /// Writes the page of all rows to this file, besides printing it.
+    /// Replaces the figures at the head of this page, besides printing them.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "backup", "only"])]
     out: Option<PathBuf>,
 }
@@ -265,10 +265,13 @@ fn main() -> Result<()> {
     if options.workloads {
         return runtime.block_on(workloads::run(&options));
     }
-    if let Some(clients) = options.overload {
+    if options.load || options.overload.is_some() {
         // With several threads, new arrivals would wait in the runtime's shared queue while the retries run.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        return runtime.block_on(overload::run(&options, clients));
+        return match options.overload {
+            Some(clients) => runtime.block_on(overload::run(&options, clients)),
+            None => runtime.block_on(load_curve::run(&options)),
+        };
     }
     if options.contention {
         return runtime.block_on(contention::run(&options));
@@ -336,7 +339,7 @@ fn measure_page(runtime: &Runtime, options: &Options) -> Result<()> {
     let tables = runtime.block_on(machine::tables(&servers))?;
     let page = page::page(options, &machine::describe(), &rows, fsync, &tables)?;
     if let Some(out) = &options.out {
-        std::fs::write(out, &page).context("cannot write the page")?;
+        page::replace_head(out, &page)?;
     }
     println!("{page}");
     Ok(())

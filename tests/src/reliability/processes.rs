@@ -93,7 +93,7 @@ impl Nodes for Processes {
 
     async fn add(&mut self) -> Result<usize> {
         let new = self.cluster.count();
-        self.cluster.add_nodes(1)?;
+        self.cluster.add_nodes(1);
         self.start_node(new).await?;
         Ok(new)
     }

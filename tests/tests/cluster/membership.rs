@@ -41,7 +41,7 @@ async fn a_cluster_grows_from_one_node_to_five_and_shrinks_to_three_under_load()
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = start(folder.path(), 1).await;
-    cluster.add_nodes(4).unwrap();
+    cluster.add_nodes(4);
     create_table(&cluster, TABLE).await;
     let workload = workload(&cluster, TABLE, 7);
     resumes(&cluster, &workload, "the start").await;
@@ -81,7 +81,7 @@ async fn a_single_node_hands_all_it_has_to_another_one_under_load() {
     let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = start(folder.path(), 1).await;
-    cluster.add_nodes(1).unwrap();
+    cluster.add_nodes(1);
     create_table(&cluster, TABLE).await;
     let workload = workload(&cluster, TABLE, 8);
     resumes(&cluster, &workload, "the start").await;

@@ -2,7 +2,7 @@
 
 use std::net::ToSocketAddrs;
 
-use stator_tests::node_processes::free_port;
+use stator_launcher::free_port;
 use stator_tests::port_forward::PortForward;
 
 use super::kubectl::{NAMESPACE, kubectl};
@@ -46,7 +46,7 @@ pub(crate) fn loopback(pod: &str, port: u16) -> Endpoint {
 
 /// The object store of `s3.yaml`.
 pub(crate) fn object_store() -> Endpoint {
-    let port = free_port().unwrap();
+    let port = free_port();
     let command = kubectl(&[
         "port-forward",
         "--namespace=stator-e2e-s3",
@@ -58,7 +58,7 @@ pub(crate) fn object_store() -> Endpoint {
 }
 
 fn forward(object: &str, port: u16) -> Endpoint {
-    forward_from(free_port().unwrap(), object, port)
+    forward_from(free_port(), object, port)
 }
 
 fn forward_from(local_port: u16, object: &str, port: u16) -> Endpoint {

@@ -20,8 +20,8 @@ const POSTGRESQL: &str = "postgresql=18.6";
 #[derive(Args)]
 pub(crate) struct Options {
     /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency` and for each side of `steady`.
-    /// For `overload`, the length of the overload: 20.
-    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20")]))]
+    /// For `overload`, the length of the overload: 20. For `load`, that of each rate: 10.
+    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "load", "10")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -44,10 +44,7 @@ pub(crate) struct Options {
     /// For `latency`, the arrival rate in percent of the full rate.
     #[arg(long, default_value = "50")]
     load_percent: String,
-    /// For `etcd`, a program that does the least that a replicated write must do. Processor times are also given as multiples of its.
-    #[arg(long, value_name = "PROGRAM")]
-    floor: Option<PathBuf>,
-    /// For `postgres`, also draw the rates into this SVG file.
+    /// For `postgres`, `redis` and `load`, also draw the figures into this SVG file.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
     /// Measure the programs as they are shipped, with optimisation of the whole program. Their build takes far longer.
@@ -88,6 +85,8 @@ enum Subject {
     Workloads,
     /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
     Overload,
+    /// Latency and goodput of the workload `sessions` against the offered load, up to twice the capacity.
+    Load,
     /// Many clients on one item, and transactions on four accounts.
     Contention,
     /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
@@ -126,10 +125,10 @@ fn validate(options: &Options) -> Result<()> {
         )
     );
     ensure!(has_rows || options.only.is_empty(), "this subject does not take --only");
-    let is_etcd = matches!(options.subject, Some(Subject::Etcd));
-    ensure!(is_etcd || options.floor.is_none(), "only the subject etcd takes --floor");
+    let has_chart =
+        matches!(options.subject, Some(Subject::Postgres | Subject::Redis | Subject::Load));
+    ensure!(has_chart || options.chart.is_none(), "this subject does not take --chart");
     let is_postgres = matches!(options.subject, Some(Subject::Postgres));
-    ensure!(is_postgres || options.chart.is_none(), "only the subject postgres takes --chart");
     if is_postgres && !options.build_only { require(&["micromamba"]) } else { Ok(()) }
 }
 
@@ -156,9 +155,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         &options.rounds,
     ]);
     bench.args(options.only.iter().flat_map(|only| ["--only", only]));
-    if let Some(floor) = &options.floor {
-        bench.arg("--floor").arg(floor);
-    }
     if let Some(chart) = &options.chart {
         bench.arg("--chart").arg(chart);
     }
@@ -189,6 +185,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Growth)) => return at_scale("growth", options),
         (None, Some(Subject::Classes)) => return at_scale("classes", options),
         (None, Some(Subject::Vectors)) => return vectors(options),
+        (None, Some(Subject::Load)) => bench.arg("--load"),
         (None, Some(Subject::Reads)) => bench.arg("--reads"),
         (None, Some(Subject::Access)) => bench.arg("--access"),
         (None, Some(Subject::Insights)) => bench.arg("--insights"),

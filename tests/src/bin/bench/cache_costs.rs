@@ -13,6 +13,7 @@ use stator_tests::load::{Connection, Load, Parser, dax, http, resp};
 use tokio::runtime::Runtime;
 
 use crate::access::create_key;
+use crate::chart::BarChart;
 use crate::servers::{Endpoint, START_LIMIT, Servers, table};
 use crate::{Options, machine, median};
 
@@ -85,6 +86,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> Result<()> {
     let setup = runtime.block_on(Setup::start(&mut servers))?;
     println!("Processor time of the server for one request, on {}.\n", machine::describe());
     println!("| request | us | beside | us | median ratio |\n| --- | --- | --- | --- | --- |");
+    let mut groups = Vec::new();
     for (name, side, other) in ROWS.into_iter().filter(|(name, ..)| options.selects(name)) {
         // This fills the cache.
         setup.micros(side, options.seconds / 2)?;
@@ -103,11 +105,19 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> Result<()> {
             of(|round| round.1),
             of(|round| round.0 / round.1)
         );
+        if let (Side::Native(_) | Side::Http(_), Side::Redis(_)) = (side, other) {
+            groups.push((name.to_owned(), vec![of(|round| round.0), of(|round| round.1)]));
+        }
     }
     if options.selects("memory") {
         runtime.block_on(setup.print_memory(&servers))?;
     }
-    Ok(())
+    let chart = BarChart {
+        title: "Processor time of a hit, µs".to_owned(),
+        series: vec!["dax-proxy".to_owned(), "Redis".to_owned()],
+        groups,
+    };
+    options.chart.as_ref().map_or(Ok(()), |file| chart.write(file))
 }
 
 impl Side {

@@ -66,7 +66,6 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
             })
         })
         .filter(|row| row.side != Side::Baseline || options.baseline_dir.is_some())
-        .filter(|row| row.side != Side::Floor || options.floor.is_some())
         .filter(|row| options.selects(&row.name()))
         .collect();
     ensure!(!rows.is_empty(), "no row matches; a row has a name such as `write x32, plain`");
@@ -98,16 +97,16 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
 
 impl Case {
     fn sides(self) -> &'static [Side] {
-        use Side::{Baseline, Cache, Etcd, Floor, Full, Guarded, Plain, Redis, Single, Tls};
+        use Side::{Baseline, Cache, Etcd, Full, Guarded, Plain, Redis, Single, Tls};
         match self {
             Self::Busy(Operation::Get, _) => &[Redis, Single],
             Self::Busy(Operation::Parse, _) => &[Single],
             Self::Busy(Operation::NativeGet, _) => &[Cache],
             Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
             Self::Busy(Operation::Batch, _) => &[Plain, Baseline],
-            WRITES => &[Etcd, Floor, Plain, Baseline, Tls, Guarded, Full, Single],
+            WRITES => &[Etcd, Plain, Baseline, Tls, Guarded, Full, Single],
             Self::Idle => &[Etcd, Plain, Baseline, Tls, Guarded],
-            _ => &[Etcd, Floor, Plain, Baseline, Tls, Guarded],
+            _ => &[Etcd, Plain, Baseline, Tls, Guarded],
         }
     }
 
@@ -192,9 +191,7 @@ impl Row {
 
     fn ratio(&self, rows: &[Self]) -> Option<String> {
         let reference = match (self.case, self.side) {
-            (Case::Idle, _)
-            | (_, Side::Etcd | Side::Redis | Side::Floor)
-            | (WRITES, Side::Single) => {
+            (Case::Idle, _) | (_, Side::Etcd | Side::Redis) | (WRITES, Side::Single) => {
                 return None;
             }
             (_, Side::Single | Side::Cache) => (Case::Busy(Operation::Get, 32), Side::Redis),
@@ -208,17 +205,6 @@ impl Row {
 
     fn processor_us(&self) -> impl Iterator<Item = f64> {
         self.rounds.iter().filter_map(|sample| sample.processor_us)
-    }
-
-    /// The processor time in brackets, as a multiple of the floor's. An item of a batch is compared with the floor's write.
-    fn to_the_floor(&self, rows: &[Self]) -> Option<String> {
-        let case = if let Case::Busy(Operation::Batch, _) = self.case { WRITES } else { self.case };
-        let floor = rows
-            .iter()
-            .find(|row| (row.case, row.side) == (case, Side::Floor) && self.side != Side::Floor)?;
-        let ratio =
-            median(self.processor_us().zip(floor.processor_us()).map(|(own, floor)| own / floor));
-        Some(format!(" ({ratio:.2} floors)"))
     }
 }
 
@@ -241,18 +227,13 @@ fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
             Case::Busy(..) => ("per s", 0),
         };
         let processor_us = median(row.processor_us());
-        let floors = row.to_the_floor(rows).unwrap_or_default();
         println!(
             "| {} | {:.digits$} {unit} [{:.digits$}–{:.digits$}] | {} | {} |",
             row.name(),
             median(row.figures()),
             row.figures().fold(f64::INFINITY, f64::min),
             row.figures().fold(0.0, f64::max),
-            if row.case == Case::Idle {
-                String::new()
-            } else {
-                format!("{processor_us:.1}{floors}")
-            },
+            if row.case == Case::Idle { String::new() } else { format!("{processor_us:.1}") },
             row.ratio(rows).unwrap_or_default(),
         );
     }

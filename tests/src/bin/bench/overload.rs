@@ -33,7 +33,7 @@ const CLOSED_LOOP: usize = 64;
 const SERIES: &str = "shared-series";
 
 /// The nodes, and what the clients of one workload have seen there.
-struct Load {
+pub(crate) struct Load {
     requests: Requests,
     nodes: Vec<Pool>,
     idle: Mutex<VecDeque<stator_workloads::Client>>,
@@ -43,6 +43,23 @@ struct Load {
     refusals: AtomicU64,
     /// The last arrival that has found no idle client, or whose attempts have all failed.
     last_failure: Mutex<Option<Instant>>,
+    /// The time of each answered attempt, in seconds.
+    latencies: Mutex<Vec<f64>>,
+}
+
+/// What a closed loop reaches, per second.
+pub(crate) struct Capacity {
+    pub(crate) requests: f64,
+    pub(crate) actions: f64,
+}
+
+/// What the clients have seen at one rate of arrivals. The counts are per second.
+pub(crate) struct Period {
+    pub(crate) attempts: f64,
+    pub(crate) refusals: f64,
+    pub(crate) answers: f64,
+    /// The time of each answered attempt, in seconds.
+    pub(crate) latencies: Vec<f64>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -85,25 +102,16 @@ async fn measure(
     sleep(seconds / 2).await;
     let alone = idle..Instant::now();
 
-    // Each client's first action creates its data.
-    load.closed_loop(|actions| actions < clients as u64).await?;
-    let (answers, began) = (load.answers.load(Relaxed), Instant::now());
-    let actions = load.closed_loop(move |_| began.elapsed() < seconds / 2).await?;
-    let took = began.elapsed().as_secs_f64();
-    let capacity = (load.answers.load(Relaxed) - answers) as f64 / took;
-    let (rate, leaders) = (actions as f64 / took, leader_changes(nodes).await?);
-
-    let mut tasks = JoinSet::new();
-    let counts = || [&load.attempts, &load.refusals, &load.answers].map(|it| it.load(Relaxed));
+    let Capacity { requests: capacity, actions: rate } = load.capacity(seconds / 2).await?;
+    let (leaders, mut tasks) = (leader_changes(nodes).await?, JoinSet::new());
     load.open_loop(rate / 2.0, seconds / 2, &mut tasks).await?;
-    let (before, began) = (counts(), Instant::now());
-    load.open_loop(rate * 2.0, seconds, &mut tasks).await?;
-    let (after, overload) = (counts(), began..Instant::now());
+    let began = Instant::now();
+    let Period { attempts, refusals, answers, .. } =
+        load.open_loop(rate * 2.0, seconds, &mut tasks).await?;
+    let overload = began..Instant::now();
     load.open_loop(rate / 2.0, seconds / 2, &mut tasks).await?;
     tasks.join_all().await.into_iter().collect::<Result<()>>()?;
 
-    let took = (overload.end - overload.start).as_secs_f64();
-    let [attempts, refusals, answers] = [0, 1, 2].map(|at| (after[at] - before[at]) as f64 / took);
     let recovery = lock(&load.last_failure).map_or(Duration::ZERO, |at| at - overload.end);
     let over = if recovery > seconds / 2 * 9 / 10 { "over " } else { "" };
     let reads = probe.stop()?;
@@ -131,7 +139,11 @@ async fn leader_changes(nodes: &[Endpoint]) -> Result<u64> {
 }
 
 impl Load {
-    async fn create(nodes: &[Endpoint], workload: Workload, clients: usize) -> Result<Arc<Self>> {
+    pub(crate) async fn create(
+        nodes: &[Endpoint],
+        workload: Workload,
+        clients: usize,
+    ) -> Result<Arc<Self>> {
         let load = Self {
             requests: Requests::new(),
             nodes: nodes.iter().map(|node| Pool::new(node.address)).collect(),
@@ -140,6 +152,7 @@ impl Load {
             answers: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
             last_failure: Mutex::default(),
+            latencies: Mutex::default(),
         };
         let items = match workload {
             // No period ends.
@@ -169,6 +182,17 @@ impl Load {
         }
     }
 
+    /// Runs each client's first action, which creates its data. Then measures a closed loop for `duration`.
+    pub(crate) async fn capacity(&self, duration: Duration) -> Result<Capacity> {
+        let clients = lock(&self.idle).len() as u64;
+        self.closed_loop(|actions| actions < clients).await?;
+        let (answers, began) = (self.answers.load(Relaxed), Instant::now());
+        let actions = self.closed_loop(move |_| began.elapsed() < duration).await?;
+        let took = began.elapsed().as_secs_f64();
+        let requests = (self.answers.load(Relaxed) - answers) as f64 / took;
+        Ok(Capacity { requests, actions: actions as f64 / took })
+    }
+
     /// Takes actions while `goes_on` holds for their number so far. Returns that number.
     async fn closed_loop(&self, goes_on: impl Fn(u64) -> bool) -> Result<u64> {
         let actions = AtomicU64::new(0);
@@ -184,13 +208,15 @@ impl Load {
     }
 
     /// Starts `rate` actions a second for `duration`, however the nodes answer.
-    async fn open_loop(
+    pub(crate) async fn open_loop(
         self: &Arc<Self>,
         rate: f64,
         duration: Duration,
         tasks: &mut JoinSet<Result<()>>,
-    ) -> Result<()> {
-        let began = Instant::now();
+    ) -> Result<Period> {
+        let counts = || [&self.attempts, &self.refusals, &self.answers].map(|it| it.load(Relaxed));
+        lock(&self.latencies).clear();
+        let (before, began) = (counts(), Instant::now());
         let times = (0..).map(|number| Duration::from_secs_f64(f64::from(number) / rate));
         for due in times.take_while(|due| *due < duration) {
             if began.elapsed() < due {
@@ -207,7 +233,11 @@ impl Load {
                 ended??;
             }
         }
-        Ok(())
+        let (after, took) = (counts(), began.elapsed().as_secs_f64());
+        let [attempts, refusals, answers] =
+            [0, 1, 2].map(|at| (after[at] - before[at]) as f64 / took);
+        let latencies = std::mem::take(&mut *lock(&self.latencies));
+        Ok(Period { attempts, refusals, answers, latencies })
     }
 
     fn failed(&self, arrival: Instant) {
@@ -228,6 +258,7 @@ impl Load {
             }
             let number = usize::try_from(self.attempts.fetch_add(1, Relaxed)).unwrap_or(0);
             let node = &self.nodes[number % self.nodes.len()];
+            let began = Instant::now();
             let sent = timeout(TIMEOUT, node.send(&request)).await;
             let Ok(Ok((status @ ..500, answer))) = sent else { continue };
             let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
@@ -237,6 +268,7 @@ impl Load {
                 continue;
             }
             self.answers.fetch_add(1, Relaxed);
+            lock(&self.latencies).push(began.elapsed().as_secs_f64());
             return match status {
                 200 => Outcome::Ok(answer),
                 _ => Outcome::refused(code.unwrap_or_default(), &answer["message"].to_string()),

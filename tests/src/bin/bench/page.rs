@@ -1,15 +1,16 @@
-//! The page docs/internals/benchmarks.md: the figures of one run, then fixed notes.
+//! The page docs/internals/benchmarks.md: the figures of one run, above those of the other benchmarks.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::servers::{CACHED, DEV, REDIS, SINGLE, THREE};
 use crate::{Options, Row, machine};
 
-/// The end of the page. Its figures come from a profile and from the other benchmarks, so a run does not change them.
-const NOTES: &str = include_str!("notes.md");
+/// The first heading that a run does not write.
+const TAIL: &str = "\n## Where the time goes\n";
 
 /// The label, heading and introduction of each deployment, in the order of the page.
 const SECTIONS: [(&str, &str, &str); 5] = [
@@ -43,14 +44,24 @@ pub(crate) fn page(
          `cargo xtask bench{build} --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
          and wrote this page.\n\
          The load generator and all servers shared one machine: {hardware}.\n\
-         A write of 4 KB with fdatasync took {} us (median).\n\n\
+         A write of 4 KB with fdatasync took {} µs (median).\n\n\
          Items have 1 KB, and PutItem is durable before it is acknowledged.\n\
          Each figure is the median of the rounds, with the slowest and fastest round in brackets.\n\
-         {}{}\n{NOTES}",
+         {}{}",
         fsync.as_micros(),
         figures(rows)?,
         idle_node(tables),
     ))
+}
+
+/// Writes `head` into `file`, and keeps what the file has from [`TAIL`] on.
+pub(crate) fn replace_head(file: &Path, head: &str) -> Result<()> {
+    let old = match std::fs::read_to_string(file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        read => read.context("cannot read the page")?,
+    };
+    let tail = old.find(TAIL).map_or("", |at| old.split_at(at).1);
+    std::fs::write(file, [head, tail].concat()).context("cannot write the page")
 }
 
 /// A section for each deployment that has rows.
@@ -70,7 +81,7 @@ pub(crate) fn figures(rows: &[Row]) -> Result<String> {
 
 /// Writes the rows of one deployment, each with the name of its operation.
 fn section(page: &mut String, rows: &[(&str, &Row)]) -> Result<()> {
-    writeln!(page, "| operation | connections | requests/s | p50/p99, us |")?;
+    writeln!(page, "| operation | connections | requests/s | p50/p99, µs |")?;
     writeln!(page, "|---|---|---|---|")?;
     let mut rows = rows.to_vec();
     rows.sort_by_key(|(_, row)| std::cmp::Reverse(row.connections));

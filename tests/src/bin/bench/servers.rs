@@ -1,8 +1,8 @@
 //! The servers under test, all on loopback, each with a volume below one folder.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::tls::issue::CertificateAuthority;
+use stator_launcher::{Member, Server, dev_arguments, free_port, loopback, write_root_key};
 use stator_tests::client::{Client, Key, get};
 use stator_tests::node_processes::root_key;
 
 use crate::access::{GUARDED, user_with_ten_policies};
-use crate::floor::PEER_PORT_OFFSET;
 use crate::network::{ONE_WAY, far};
 
 // The labels of the deployments, which end the names of their rows.
@@ -39,7 +39,7 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     fn new(label: &str, port: u16, process: u32) -> Self {
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let address = loopback(port);
         let (label, url) = (label.to_owned(), format!("http://{address}"));
         Self { label, url, address, key: None, cache: false, metrics: None, admin: None, process }
     }
@@ -78,7 +78,7 @@ pub(crate) struct Servers {
     endpoints: Vec<Endpoint>,
     bin: PathBuf,
     folder: PathBuf,
-    children: Mutex<Vec<Child>>,
+    children: Mutex<Vec<Server>>,
 }
 
 /// The definition of a table with two string keys.
@@ -171,10 +171,7 @@ impl Servers {
     }
 
     pub(crate) fn none(bin: &Path, folder: &Path) -> Result<Self> {
-        let credentials = json!({"credentials": [{
-            "accessKeyId": root_key().id, "secretAccessKey": root_key().secret, "principal": "root",
-        }]});
-        std::fs::write(folder.join("credentials.json"), credentials.to_string())
+        write_root_key(&folder.join("credentials.json"), &root_key().id, &root_key().secret)
             .context("cannot write credentials")?;
         Ok(Self {
             redis: None,
@@ -200,12 +197,8 @@ impl Servers {
     }
 
     fn spawn(&self, command: &mut Command) -> Result<u32> {
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .with_context(|| format!("cannot start {command:?}"))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        let child = Server::start(command).with_context(|| format!("cannot start {command:?}"))?;
         let id = child.id();
         self.children.lock().map_err(|_poisoned| anyhow::anyhow!("a panic elsewhere"))?.push(child);
         Ok(id)
@@ -215,7 +208,7 @@ impl Servers {
         if Command::new("redis-server").arg("--version").output().is_err() {
             return Ok(None);
         }
-        let port = free_ports(1)?.first().copied().context("no port")?;
+        let port = free_port();
         let process = self.spawn(Command::new("redis-server").args([
             "--port",
             &port.to_string(),
@@ -234,7 +227,7 @@ impl Servers {
 
     /// Three members with default settings, which sync every write.
     pub(crate) async fn etcd(&self, program: &Path) -> Result<Vec<Endpoint>> {
-        let ports = free_ports(6)?;
+        let ports = [(); 6].map(|()| free_port());
         let url = |at: usize| format!("http://127.0.0.1:{}", ports[at]);
         let peers = [0, 1, 2].map(|number| format!("n{number}={}", url(3 + number))).join(",");
         let mut members = Vec::new();
@@ -261,25 +254,6 @@ impl Servers {
         Ok(members)
     }
 
-    /// Three nodes of the program that [`crate::floor`] describes.
-    pub(crate) async fn floor(&self, program: &Path) -> Result<Vec<Endpoint>> {
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let fits = |first: &u16| (*first..first + PEER_PORT_OFFSET + 3).all(is_free);
-        let first = (20_000..30_000).step_by(20).find(fits).context("no free ports")?;
-        let mut nodes = Vec::new();
-        for index in 0..3 {
-            let folder = self.folder.join(format!("floor-{index}"));
-            std::fs::create_dir(&folder)?;
-            let mut command = Command::new(program);
-            command.args([&index.to_string(), "3"]).arg(folder).arg(first.to_string());
-            nodes.push(Endpoint::new("floor", first + index, self.spawn(&mut command)?));
-        }
-        for node in &nodes {
-            listening(node.address).await?;
-        }
-        Ok(nodes)
-    }
-
     pub(crate) fn master_key_flag(&self) -> Result<String> {
         let file = self.folder.join("master.key");
         std::fs::write(&file, (0..32).map(|byte| format!("{:02x}", byte * 7)).collect::<String>())?;
@@ -299,17 +273,10 @@ impl Servers {
     }
 
     async fn dev_node(&self, label: &str) -> Result<Endpoint> {
-        let ports = free_ports(2)?;
-        let [api, ops] = ports.as_slice() else { bail!("no ports") };
-        let process = self.spawn(
-            Command::new(self.bin.join("storage-node"))
-                .arg("dev")
-                .arg("--data-dir")
-                .arg(self.folder.join(format!("dev-{api}")))
-                .args(["--listen", &format!("127.0.0.1:{api}")])
-                .args(["--ops-listen", &format!("127.0.0.1:{ops}")]),
-        )?;
-        self.endpoint(label, *api, Some(*ops), Some(root_key()), process).await
+        let (api, ops) = (free_port(), free_port());
+        let arguments = dev_arguments(&self.folder.join(format!("dev-{api}")), api, ops);
+        let process = self.spawn(Command::new(self.bin.join("storage-node")).args(arguments))?;
+        self.endpoint(label, api, Some(ops), Some(root_key()), process).await
     }
 
     async fn cluster(&self, label: &str, count: usize) -> Result<Endpoint> {
@@ -330,37 +297,24 @@ impl Servers {
         one_way: Option<Duration>,
     ) -> Result<Vec<Endpoint>> {
         let has_tls = settings.iter().any(|flag| flag.starts_with("--tls-dir"));
-        let ports = free_ports(4 * count)?;
-        let nodes: Vec<_> = ports.chunks_exact(4).enumerate().collect();
-        let (mut peers, mut started, mut endpoints) = (Vec::new(), Vec::new(), Vec::new());
-        for (number, ports) in &nodes {
-            let rpc = SocketAddr::from(([127, 0, 0, 1], ports[1]));
-            let rpc = match one_way {
-                Some(one_way) => far(rpc, one_way)?,
-                None => rpc,
-            };
-            peers.push(format!("n{number}={rpc}"));
-        }
-        for (number, ports) in nodes {
-            let [api, rpc, admin, ops] = ports else { bail!("no ports") };
-            let process = self.spawn(
+        let members = Vec::from_iter((0..count).map(Member::numbered));
+        let peer = |member: &Member| match one_way {
+            Some(one_way) => Ok(format!("{}={}", member.name, far(loopback(member.rpc), one_way)?)),
+            None => Ok(member.peer()),
+        };
+        let peers = members.iter().map(peer).collect::<Result<Vec<_>>>()?.join(",");
+        let start = |member: &Member| {
+            let volume = self.folder.join(format!("serve-{}", member.api));
+            self.spawn(
                 Command::new(self.bin.join("storage-node"))
-                    .arg("serve")
-                    .args(["--node-name", &format!("n{number}"), "--rack", &format!("r{number}")])
-                    .args(["--peers", &peers.join(","), "--credentials-file"])
-                    .arg(self.folder.join("credentials.json"))
-                    .arg("--data-dir")
-                    .arg(self.folder.join(format!("serve-{api}")))
+                    .args(member.arguments(&volume, &self.folder.join("credentials.json"), &peers))
                     .args((!has_tls).then_some("--insecure"))
-                    .args(settings)
-                    .args(["--api-listen", &format!("127.0.0.1:{api}")])
-                    .args(["--rpc-listen", &format!("127.0.0.1:{rpc}")])
-                    .args(["--admin-listen", &format!("127.0.0.1:{admin}")])
-                    .args(["--ops-listen", &format!("127.0.0.1:{ops}")]),
-            )?;
-            started.push((*api, *admin, *ops, process));
-        }
-        for (api, admin, ops, process) in started {
+                    .args(settings),
+            )
+        };
+        let processes = members.iter().map(start).collect::<Result<Vec<_>>>()?;
+        let mut endpoints = Vec::new();
+        for (Member { api, admin, ops, .. }, process) in members.into_iter().zip(processes) {
             let node = self.endpoint(label, api, Some(ops), Some(root_key()), process).await?;
             endpoints.push(Endpoint { admin: Some(format!("http://127.0.0.1:{admin}")), ..node });
         }
@@ -377,8 +331,7 @@ impl Servers {
         upstream: &Endpoint,
         settings: &[&str],
     ) -> Result<Endpoint> {
-        let ports = free_ports(3)?;
-        let [listen, peers, ops] = ports.as_slice() else { bail!("no ports") };
+        let [listen, peers, ops] = [(); 3].map(|()| free_port());
         let process = self.spawn(
             Command::new(self.bin.join("dax-proxy"))
                 .arg("serve")
@@ -394,7 +347,7 @@ impl Servers {
                 .env("AWS_SECRET_ACCESS_KEY", root_key().secret),
         )?;
         let mut endpoint =
-            self.endpoint(label, *listen, Some(*ops), Some(root_key()), process).await?;
+            self.endpoint(label, listen, Some(ops), Some(root_key()), process).await?;
         endpoint.cache = true;
         Ok(endpoint)
     }
@@ -413,27 +366,6 @@ impl Servers {
         endpoint.client().call_until_ok("ListTables", &json!({}), START_LIMIT).await?;
         Ok(endpoint)
     }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        if let Ok(mut children) = self.children.lock() {
-            for child in children.iter_mut() {
-                child.kill().ok();
-                child.wait().ok();
-            }
-        }
-    }
-}
-
-pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0").context("no free port"))
-        .collect::<Result<_>>()?;
-    listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr().context("no address")?.port()))
-        .collect()
 }
 
 async fn listening(address: SocketAddr) -> Result<()> {

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::access::user_with_ten_policies;
 use crate::counts::Counted;
 use crate::servers::{Endpoint, START_LIMIT, Servers, table};
-use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, floor, machine};
+use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, machine};
 
 const KEYS: usize = CONNECTIONS_MAX * KEYS_EACH;
 const BATCH_ITEMS: u32 = 25;
@@ -25,7 +25,6 @@ const BATCH_VALUE_BYTES: usize = 80;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Baseline,
-    Floor,
     Plain,
     Etcd,
     /// The table has a global index, a stream and point-in-time recovery.
@@ -64,7 +63,6 @@ impl Side {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Baseline => "baseline",
-            Self::Floor => "floor",
             Self::Full => "full",
             Self::Plain => "plain",
             Self::Etcd => "etcd",
@@ -104,7 +102,6 @@ impl Deployment {
         let (mut servers, label) = (Servers::none(bin, folder.path())?, side.name());
         let mut endpoints = match side {
             Side::Etcd => servers.etcd(etcd).await?,
-            Side::Floor => servers.floor(options.floor.as_ref().context("no --floor")?).await?,
             Side::Full => {
                 let store = folder.path().join("backups");
                 std::fs::create_dir(&store)?;
@@ -124,7 +121,7 @@ impl Deployment {
             }
         };
         let Some(admin) = endpoints.first().map(Endpoint::client) else { return Ok(None) };
-        if !matches!(side, Side::Etcd | Side::Redis | Side::Floor) {
+        if !matches!(side, Side::Etcd | Side::Redis) {
             create_table(&admin, side).await?;
             let key = if side == Side::Guarded {
                 user_with_ten_policies(&admin).await?
@@ -209,14 +206,6 @@ impl Deployment {
             (Side::Etcd, _) => return Ok(etcd::range(&name)),
             (Side::Redis, Operation::Write) => return Ok(resp::set(&name, value.as_bytes())),
             (Side::Redis, _) => return Ok(resp::get(&name)),
-            (Side::Floor, Operation::Write) => {
-                let item = json!({"p": {"S": name}, "sk": {"S": "0"}, "value": {"S": value}});
-                return floor::request("PutItem", &json!({"TableName": "bench", "Item": item}));
-            }
-            (Side::Floor, _) => {
-                let get = json!({"TableName": "bench", "Key": {"p": {"S": name}}, "ConsistentRead": true});
-                return floor::request("GetItem", &get);
-            }
             (_, Operation::Batch) => {
                 let put = |at| {
                     let (name, value) = (format!("{name}-{at}"), value.get(..BATCH_VALUE_BYTES));

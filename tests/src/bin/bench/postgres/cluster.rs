@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::machine;
-use crate::servers::{START_LIMIT, free_ports};
+use crate::servers::START_LIMIT;
 
 const PRIMARY: &str = "primary";
 const STANDBYS: [&str; 2] = ["first", "second"];
@@ -48,7 +48,10 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn start(programs: &Path) -> Result<Self> {
-        let (folder, ports) = (tempfile::tempdir()?, free_ports(1 + STANDBYS.len())?);
+        let (folder, ports) = (
+            tempfile::tempdir()?,
+            Vec::from_iter((0..=STANDBYS.len()).map(|_| stator_launcher::free_port())),
+        );
         // PostgreSQL refuses to run as root.
         let owner = (folder.path().metadata()?.uid() == 0).then(nobody).transpose()?;
         if let Some((user, group)) = owner {
