@@ -10,11 +10,9 @@ with `--endpoint` the S3 at `--s3-endpoint`.
 """
 
 import itertools
-import json
 import os
-import random
-import socket
-import subprocess
+import pathlib
+import sys
 import threading
 import time
 import urllib.request
@@ -35,12 +33,15 @@ from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
+# The harness is beside the benchmarks, which import it without pytest.
+sys.path.append(str(pathlib.Path(__file__).parents[1] / "tools"))
+from harness import DaxProxy, DevNode, Member, member_ports, write_credentials  # noqa: E402
+
 REGION = os.environ.get("AWS_REGION", "us-east-1")
 ACCESS_KEY = os.environ.get("AWS_ACCESS_KEY_ID", "local")
 SECRET_KEY = os.environ.get("AWS_SECRET_ACCESS_KEY", "local")
 # What a program needs to start in an otherwise empty environment. A relocated Python does not find its library without the second.
 SEARCH_PATHS = {name: os.environ[name] for name in ("PATH", "LD_LIBRARY_PATH") if name in os.environ}
-START_SECONDS = 20
 # What PutItem, UpdateItem and DeleteItem put before what they refuse about a request as such.
 DETECTED = "1 validation error detected: "
 pytest.register_assert_rewrite("jobs")
@@ -100,118 +101,29 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("endpoint", names, indirect=True, scope="session")
 
 
-# Below the ports that outgoing connections take: one of those could have a port before its program is started.
-PORTS = range(15000, 30000)
-reservations: list[socket.socket] = []
-
-
-def reserve(port: int) -> bool:
-    """Reserves a free port until this process ends, by a UDP socket with the same number. All suites do so, and run side by side."""
-    reservation = socket.socket(type=socket.SOCK_DGRAM)
-    try:
-        reservation.bind(("127.0.0.1", port))
-        with socket.socket() as listener:
-            listener.bind(("127.0.0.1", port))
-    except OSError:
-        reservation.close()
-        return False
-    reservations.append(reservation)
-    return True
-
-
-def free_ports(count):
-    """Each comes once."""
-    ports = []
-    while len(ports) < count:
-        port = random.choice(PORTS)
-        if reserve(port):
-            ports.append(port)
-    return ports
-
-
-class Running:
-    """A program of ours with its log in a file; stopped with SIGTERM."""
-
-    def __init__(self, arguments, ops, log, wait=True):
-        with open(log, "wb") as output:
-            self.process = subprocess.Popen(arguments, stdout=output, stderr=output)
-        self.ops, self.log = ops, log
-        if wait:
-            self.wait_until_ready()
-
-    def wait_until_ready(self):
-        """Ready means able to serve, not merely started."""
-        deadline = time.monotonic() + START_SECONDS
-        while time.monotonic() < deadline:
-            if self.process.poll() is not None:
-                raise RuntimeError(f"{self.process.args} ended with {self.process.returncode}")
-            try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{self.ops}/readyz", timeout=1) as answer:
-                    if answer.status == 200:
-                        return
-            except OSError:
-                pass
-            time.sleep(0.02)
-        raise RuntimeError(f"{self.process.args} is not ready")
-
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait(timeout=20) == 0, f"{self.process.args} did not drain cleanly"
-
-
 @pytest.fixture(scope="session")
 def node(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("node")
-    port, ops = free_ports(2)
-    running = Running(
-        [
-            os.environ["STATOR_STORAGE_NODE"], "dev",
-            "--data-dir", str(folder / "data"),
-            "--listen", f"127.0.0.1:{port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ],
-        ops,
-        folder / "log",
-    )
-    yield f"http://127.0.0.1:{port}"
-    running.stop()
+    with DevNode(tmp_path_factory.mktemp("node")) as running:
+        yield running.url
 
 
 class Cluster:
     """Three nodes (`storage-node serve`) that take the key of the environment."""
 
     def __init__(self, folder, *flags):
-        self.folder, self.flags = folder, flags
-        key = {"accessKeyId": ACCESS_KEY, "secretAccessKey": SECRET_KEY, "principal": "root"}
-        (folder / "credentials.json").write_text(json.dumps({"credentials": [key]}))
-        free = iter(free_ports(12))
-        self.ports = [[next(free) for _ in range(4)] for _ in range(3)]
-        self.nodes = [self.start(number) for number in range(3)]
+        self.folder = folder
+        write_credentials(folder, ACCESS_KEY, SECRET_KEY)
+        ports = [member_ports() for _ in range(3)]
+        peers = {f"node-{number}": f"127.0.0.1:{own['rpc']}" for number, own in enumerate(ports)}
+        self.nodes = [
+            Member(folder, name, f"--rack=rack-{number}", *flags, ports=ports[number], peers=peers).spawn()
+            for number, name in enumerate(peers)
+        ]
         for node in self.nodes:
             node.wait_until_ready()
-        self.url = f"http://127.0.0.1:{self.ports[0][0]}"
-
-    def start(self, number):
-        api, rpc, admin, ops = self.ports[number]
-        return Running(
-            [
-                os.environ["STATOR_STORAGE_NODE"], "serve",
-                "--node-name", f"node-{number}",
-                "--rack", f"rack-{number}",
-                "--insecure",
-                "--peers", ",".join(f"node-{peer}=127.0.0.1:{ports[1]}" for peer, ports in enumerate(self.ports)),
-                "--data-dir", str(self.folder / f"node-{number}"),
-                "--credentials-file", str(self.folder / "credentials.json"),
-                "--api-listen", f"127.0.0.1:{api}",
-                "--rpc-listen", f"127.0.0.1:{rpc}",
-                "--admin-listen", f"127.0.0.1:{admin}",
-                "--ops-listen", f"127.0.0.1:{ops}",
-                *self.flags,
-            ],
-            ops,
-            self.folder / f"log-{number}",
-            wait=False,
-        )
+        # For each node: the API, RPC, admin and ops port.
+        self.ports = [list(own.values()) for own in ports]
+        self.url = self.nodes[0].url
 
     def hand_over(self, number):
         """Has a node hand away what it leads."""
@@ -251,22 +163,8 @@ def cluster(request, tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def cache(node, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("cache")
-    port, ops, peers = free_ports(3)
-    running = Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev",
-            "--upstream", node,
-            "--data-dir", str(folder / "data"),
-            "--listen", f"127.0.0.1:{port}",
-            "--peer-listen", f"127.0.0.1:{peers}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ],
-        ops,
-        folder / "log",
-    )
-    yield f"http://127.0.0.1:{port}"
-    running.stop()
+    with DaxProxy("dev", tmp_path_factory.mktemp("cache"), node) as running:
+        yield running.url
 
 
 @pytest.fixture(scope="session")

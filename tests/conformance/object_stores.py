@@ -17,7 +17,8 @@ import uuid
 import boto3
 import pytest
 from botocore.config import Config
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, free_ports
+from conftest import ACCESS_KEY, REGION, SECRET_KEY
+from harness import free_ports
 
 # Every client of S3 gets a key: without one it would ask the network for it.
 KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret-of-the-test"}

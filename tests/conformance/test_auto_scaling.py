@@ -9,7 +9,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from botocore.client import BaseClient
-from conftest import REGION, Refused, Running, client_of, create_table, free_ports
+from conftest import REGION, Refused, client_of, create_table
+from harness import DevNode
 
 Json = dict[str, Any]
 SERVICE, INDEX, OTHER = "application-autoscaling", "by-shop", "eu-west-1"
@@ -40,11 +41,8 @@ def table(client: BaseClient, scaling: BaseClient) -> Iterator[str]:
 @pytest.fixture(scope="module")
 def hurried(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """A node that measures every second."""
-    port, ops = free_ports(2)
-    flags = ["--in-memory", "--auto-scaling-seconds=1", f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-    node = Running([os.environ["STATOR_STORAGE_NODE"], "dev", *flags], ops, tmp_path_factory.mktemp("node") / "log")
-    yield f"http://127.0.0.1:{port}"
-    node.stop()
+    with DevNode(tmp_path_factory.mktemp("node"), "--auto-scaling-seconds=1", data=None) as node:
+        yield node.url
 
 
 def provisioned_table(client: BaseClient) -> str:

@@ -23,9 +23,8 @@ def s(text):
 def client(request, tmp_path_factory):
     if request.config.getoption("--cluster") or request.config.getoption("--endpoint"):
         pytest.skip("tested with a node of its own")
-    node = Node(tmp_path_factory.mktemp("classic"), "--wording=classic")
-    yield node.client
-    node.running.stop()
+    with Node(tmp_path_factory.mktemp("classic"), "--wording=classic") as node:
+        yield node.client
 
 
 @pytest.fixture(scope="module")

@@ -1,14 +1,12 @@
 """`storage-node dev` in place of DynamoDB Local."""
 
-import os
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from conftest import REGION, Running, client_of, create_table, free_ports
+from conftest import REGION, client_of, create_table
+from harness import DevNode
 
 
 @pytest.fixture(autouse=True)
@@ -17,20 +15,9 @@ def only_once(request: pytest.FixtureRequest) -> None:
         pytest.skip("tested with a node of its own")
 
 
-@contextmanager
-def dev(folder: Path, *flags: str, host: str = "127.0.0.1") -> Iterator[str]:
-    port, ops = free_ports(2)
-    place = [f"--data-dir={folder / 'data'}", f"--listen={host}:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-    running = Running([os.environ["STATOR_STORAGE_NODE"], "dev", *place, *flags], ops, folder / "log")
-    try:
-        yield f"http://127.0.0.1:{port}"
-    finally:
-        running.stop()
-
-
 def test_a_deleted_table_can_be_created_again_at_once(tmp_path: Path) -> None:
-    with dev(tmp_path) as url:
-        for client in [client_of(url, REGION), client_of(url, "eu-west-1")] * 10:
+    with DevNode(tmp_path) as node:
+        for client in [client_of(node.url, REGION), client_of(node.url, "eu-west-1")] * 10:
             client.create_table(
                 TableName="again",
                 KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
@@ -43,21 +30,21 @@ def test_a_deleted_table_can_be_created_again_at_once(tmp_path: Path) -> None:
 
 
 def test_shared_db_serves_the_same_tables_in_all_regions(tmp_path: Path) -> None:
-    with dev(tmp_path) as url:
-        apart = create_table(client_of(url, "eu-west-1"))
-    with dev(tmp_path, "--shared-db") as url:
-        shared = create_table(client_of(url, "ap-south-1"))
+    with DevNode(tmp_path) as node:
+        apart = create_table(client_of(node.url, "eu-west-1"))
+    with DevNode(tmp_path, "--shared-db") as node:
+        shared = create_table(client_of(node.url, "ap-south-1"))
         for region in (REGION, "eu-west-1"):
-            assert client_of(url, region).list_tables()["TableNames"] == [shared]
-    with dev(tmp_path) as url:
-        assert client_of(url, "eu-west-1").list_tables()["TableNames"] == [apart]
+            assert client_of(node.url, region).list_tables()["TableNames"] == [shared]
+    with DevNode(tmp_path) as node:
+        assert client_of(node.url, "eu-west-1").list_tables()["TableNames"] == [apart]
 
 
 def test_allow_remote_opens_the_tables_but_not_the_admin_api(tmp_path: Path) -> None:
-    with pytest.raises(RuntimeError), dev(tmp_path, host="0.0.0.0"):
+    with pytest.raises(RuntimeError), DevNode(tmp_path, host="0.0.0.0"):
         pass
     assert "--allow-remote" in (tmp_path / "log").read_text()
-    with dev(tmp_path, "--allow-remote", host="0.0.0.0") as url:
-        create_table(client_of(url, "eu-west-1"))
+    with DevNode(tmp_path, "--allow-remote", host="0.0.0.0") as node:
+        create_table(client_of(node.url, "eu-west-1"))
         with pytest.raises(urllib.error.HTTPError, match="404"):
-            urllib.request.urlopen(f"{url}/v1/cluster", timeout=10)
+            urllib.request.urlopen(f"{node.url}/v1/cluster", timeout=10)

@@ -1,10 +1,10 @@
 """`ReplicaUpdates` between the Regions of `dev`."""
 
-import os
 import time
 
 import pytest
-from conftest import REGION, Running, create_table, free_ports
+from conftest import REGION, create_table
+from harness import DaxProxy
 from test_regions import OTHER, both, client_of, names  # noqa: F401
 
 KEY = {"pk": {"S": "a"}}
@@ -211,24 +211,12 @@ def test_a_coherent_cache_drops_what_another_region_writes(both, endpoint, reque
     put(home, name, "old")
     change(home, name, "Create")
     await_active(both, name)
-    port, ops, peers = free_ports(3)
-    command = [
-        os.environ["STATOR_DAX_PROXY"],
-        "dev",
-        "--coherent",
-        f"--upstream={endpoint}",
-        f"--data-dir={tmp_path / 'data'}",
-    ]
-    command += [f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}", f"--ops-listen=127.0.0.1:{ops}"]
-    running = Running(command, ops, tmp_path / "log")
-    try:
-        cached = client_of(f"http://127.0.0.1:{port}", REGION)
+    with DaxProxy("dev", tmp_path, endpoint, "--coherent") as cache:
+        cached = client_of(cache.url, REGION)
         for text in ("new", "newer"):
             # A hit consumes no capacity.
             read = {"TableName": name, "Key": KEY, "ReturnConsumedCapacity": "TOTAL"}
             until(lambda read=read: cached.get_item(**read)["ConsumedCapacity"]["CapacityUnits"] == 0)
             put(away, name, text)
             until(lambda text=text: value(cached, name, consistent=False) == text)
-    finally:
-        running.stop()
     delete(both, name)

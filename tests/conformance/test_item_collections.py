@@ -113,8 +113,7 @@ def test_a_collection_that_grew_without_the_limit_may_only_shrink(request, tmp_p
         for sk in range(5):  # more than one step of a measurement reads
             answer = world.client.put_item(TableName=table, Item=item("a", sk, 150_000), **SIZE)
         assert answer["ItemCollectionMetrics"]["SizeEstimateRangeGB"] == [150, 151]
-        (world.cluster or world).flags = (LIMIT, "--throttling=full")
-        world.kill_and_start()
+        world.kill_and_start("--throttling=full")
         assert refused(world.client.put_item, TableName=table, Item=key("a", "new")).code == EXCEEDED
         shrink = lambda: world.client.put_item(TableName=table, Item=item("a", 0, 100), **SIZE)
         until("the whole size", lambda: shrink()["ItemCollectionMetrics"]["SizeEstimateRangeGB"] == [120, 121])

@@ -5,7 +5,6 @@ A wrong value proves only that the node parses a member. The other tests of this
 """
 
 import json
-import os
 import re
 import socket
 from collections.abc import Iterator
@@ -22,7 +21,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.httpsession import URLLib3Session
 from botocore.model import OperationModel, Shape
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, Running, client_of, create_table, free_ports
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of, create_table
+from harness import DevNode
 from jobs import until
 
 Json = dict[str, Any]
@@ -177,12 +177,8 @@ def probed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     """A node of its own with a global table, because a request that is wrongly accepted may change anything."""
     if request.config.getoption("--endpoint"):
         pytest.skip("the decisions are those of Stator")
-    port, ops = free_ports(2)
-    flags = ["--in-memory", f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-    node = Running([os.environ["STATOR_STORAGE_NODE"], "dev", *flags], ops, tmp_path_factory.mktemp("node") / "log")
-    try:
-        url = f"http://127.0.0.1:{port}"
-        client = client_of(url, REGION)
+    with DevNode(tmp_path_factory.mktemp("node"), data=None) as node:
+        client = client_of(node.url, REGION)
         table = create_table(client)
         client.update_table(TableName=table, ReplicaUpdates=[{"Create": {"RegionName": REPLICA_REGION}}])
 
@@ -191,9 +187,7 @@ def probed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
             return described["TableStatus"] == described["Replicas"][0]["ReplicaStatus"] == "ACTIVE"
 
         until("the replica", is_active)
-        yield Node(url, table)
-    finally:
-        node.stop()
+        yield Node(node.url, table)
 
 
 @pytest.fixture(scope="module", params=SERVICES)

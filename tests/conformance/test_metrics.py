@@ -105,9 +105,8 @@ def test_bytes_and_records_that_are_returned_are_counted(own_node):
 def throttling_node(request, tmp_path):
     if request.config.getoption("--cluster") or request.config.getoption("--endpoint"):
         pytest.skip("reads the metrics of a node of its own")
-    node = Node(tmp_path, "--throttling=configured")
-    yield node
-    node.running.stop()
+    with Node(tmp_path, "--throttling=configured") as node:
+        yield node
 
 
 def test_throttles_are_counted_by_reason(throttling_node):

@@ -13,7 +13,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, START_SECONDS, Running, free_ports, make_client
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, make_client
+from harness import START_SECONDS, DevNode
 from jobs import (
     Tables,
     active,
@@ -37,21 +38,10 @@ SETTINGS = ["STATOR_BACKUP_STORE", "STATOR_BACKUP_OPTIONS", "STATOR_BACKUP_SECRE
 @contextlib.contextmanager
 def running(folder, variables):
     """A client of a node that keeps its data in this folder, and backups where the variables say."""
-    folder.mkdir(exist_ok=True)
-    port, ops = free_ports(2)
-    listen = ["--listen", f"127.0.0.1:{port}", "--ops-listen", f"127.0.0.1:{ops}"]
-    with pytest.MonkeyPatch.context() as environment:
-        for name in SETTINGS:
-            environment.delenv(name, raising=False)
-        for name, value in variables.items():
-            environment.setenv(name, value)
-        arguments = [os.environ["STATOR_STORAGE_NODE"], "dev", "--data-dir", str(folder / "data"), *listen]
-        node = Running(arguments, ops, folder / "log")
+    environment = {name: value for name, value in os.environ.items() if name not in SETTINGS} | variables
     # A node that has just started has not reached its store yet, and says so with an error that clients repeat.
-    try:
-        yield make_client(f"http://127.0.0.1:{port}", retries={"total_max_attempts": 10, "mode": "standard"})
-    finally:
-        node.stop()
+    with DevNode(folder, env=environment) as node:
+        yield make_client(node.url, retries={"total_max_attempts": 10, "mode": "standard"})
 
 
 @pytest.fixture(autouse=True)

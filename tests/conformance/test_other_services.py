@@ -1,9 +1,7 @@
 """Clients with one endpoint for all AWS services: STS names the caller, and other calls get errors that SDKs parse."""
 
 import json
-import os
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
 from functools import partial
 
 import boto3
@@ -11,7 +9,8 @@ import pytest
 from botocore import UNSIGNED
 from botocore.client import BaseClient
 from botocore.config import Config
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, Refused, Running, client_of, free_ports
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, Refused, client_of
+from harness import DaxProxy, DevNode
 
 ACCOUNT = "123456789012"
 
@@ -48,22 +47,15 @@ def verifying(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, st
     key = {"accessKeyId": ACCESS_KEY, "secretAccessKey": SECRET_KEY, "principal": "R&D"}
     (folder / "keys.json").write_text(json.dumps({"credentials": [key]}))
     keys = [f"--credentials-file={folder / 'keys.json'}", f"--account-id={ACCOUNT}"]
-    with ExitStack() as stack:
-
-        def start(program: str, *flags: str) -> str:
-            port, ops = free_ports(2)
-            place = [f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}", f"--region={REGION}"]
-            stack.callback(Running([os.environ[program], *flags, *place], ops, folder / f"log-{port}").stop)
-            return f"http://127.0.0.1:{port}"
-
-        def cache(command: str, upstream: str, *flags: str) -> str:
-            own_key = [f"--aws-access-key-id={ACCESS_KEY}", f"--aws-secret-access-key={SECRET_KEY}"]
-            flag = "--cluster" if command == "sidecar" else "--upstream"
-            return start("STATOR_DAX_PROXY", command, f"{flag}={upstream}", *own_key, *flags)
-
-        node = start("STATOR_STORAGE_NODE", "dev", "--in-memory", *keys)
-        serve = cache("serve", node, f"--data-dir={folder / 'cache'}", *keys)
-        yield {"node": node, "serve": serve, "dev": cache("dev", node), "sidecar": cache("sidecar", serve)}
+    region = f"--region={REGION}"
+    flags = [region, f"--aws-access-key-id={ACCESS_KEY}", f"--aws-secret-access-key={SECRET_KEY}"]
+    with (
+        DevNode(folder / "node", region, *keys, data=None) as node,
+        DaxProxy("serve", folder / "serve", node.url, *flags, *keys) as serve,
+        DaxProxy("dev", folder / "dev", node.url, *flags, data=None) as dev,
+        DaxProxy("sidecar", folder / "sidecar", serve.url, *flags, data=None) as sidecar,
+    ):
+        yield {program.name: program.url for program in (node, serve, dev, sidecar)}
 
 
 @pytest.mark.parametrize("program", ["node", "serve", "dev", "sidecar"])

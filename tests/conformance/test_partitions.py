@@ -5,7 +5,6 @@ By default that is one node, on which nothing moves. With `--cluster` there are 
 
 import contextlib
 import json
-import os
 import random
 import threading
 import time
@@ -17,7 +16,8 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, Cluster, Running, free_ports, make_client
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, Cluster, make_client
+from harness import DaxProxy, DevNode
 from jobs import (
     TIMEOUT,
     Tables,
@@ -51,30 +51,14 @@ class World:
     def __init__(self, options, folder, *flags):
         if options.getoption("--endpoint"):
             pytest.skip("tested with nodes of its own")
-        self.folder, self.flags = folder, flags
         self.cluster = Cluster(folder, *flags) if options.getoption("--cluster") else None
         if self.cluster:
             self.nodes = self.cluster.nodes
             self.url, self.admin = self.cluster.url, f"http://127.0.0.1:{self.cluster.ports[0][2]}"
         else:
-            self.ports = free_ports(2)
-            self.nodes = [self.start_alone()]
-            self.url = self.admin = f"http://127.0.0.1:{self.ports[0]}"
+            self.nodes = [DevNode(folder, *flags).start()]
+            self.url = self.admin = self.nodes[0].url
         self.connect()
-
-    def start_alone(self):
-        port, ops = self.ports
-        return Running(
-            [
-                os.environ["STATOR_STORAGE_NODE"], "dev",
-                "--data-dir", str(self.folder / "data"),
-                "--listen", f"127.0.0.1:{port}",
-                "--ops-listen", f"127.0.0.1:{ops}",
-                *self.flags,
-            ],
-            ops,
-            self.folder / "log",
-        )
 
     def connect(self):
         # As any application does: on a busy machine a request may run out of time.
@@ -83,11 +67,12 @@ class World:
         config = self.client.meta.config
         self.streams = boto3.client("dynamodbstreams", endpoint_url=self.url, region_name=REGION, config=config, **key)
 
-    def kill_and_start(self):
+    def kill_and_start(self, *more_flags):
         for node in self.nodes:
-            node.process.kill()
-            node.process.wait()
-        self.nodes[:] = map(self.cluster.start, range(3)) if self.cluster else [self.start_alone()]
+            node.kill()
+        for node in self.nodes:
+            node.command = [*node.command, *more_flags]
+            node.spawn()
         for node in self.nodes:
             node.wait_until_ready()
         self.connect()
@@ -509,21 +494,9 @@ def test_a_coherent_cache_follows_the_children_of_a_shard(world, tables, tmp_pat
         pytest.skip("tested in front of one node")
     keys = [key(item(pk)) for pk in range(150)]
     table = tables.make(keys, sort_key="N", **STREAM)
-    first, (port, peers, ops) = world.partitions(table), free_ports(3)
-    cache = Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev", "--coherent",
-            "--upstream", world.url,
-            "--data-dir", str(tmp_path / "data"),
-            "--listen", f"127.0.0.1:{port}",
-            "--peer-listen", f"127.0.0.1:{peers}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ],
-        ops,
-        tmp_path / "log",
-    )
-    try:
-        cached = make_client(f"http://127.0.0.1:{port}")
+    first = world.partitions(table)
+    with DaxProxy("dev", tmp_path, world.url, "--coherent") as cache:
+        cached = make_client(cache.url)
 
         def hits(expected):
             answers = [cached.get_item(TableName=table, Key=key(one)) for one in expected]
@@ -537,8 +510,6 @@ def test_a_coherent_cache_follows_the_children_of_a_shard(world, tables, tmp_pat
             fill(world.client, table, items)
             world.spread(table, first, 8)
             until(f"version {version} cached", lambda items=items: hits(items[::5]))
-    finally:
-        cache.stop()
 
 
 def test_partitions_outlast_a_crash_of_all_nodes(request, tmp_path, object_store):

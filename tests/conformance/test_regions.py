@@ -1,10 +1,10 @@
 """Every Region has its own tables; `dev` tells them apart by the Region that a client signs for."""
 
-import os
 import uuid
 
 import pytest
-from conftest import REGION, Running, client_of, create_table, free_ports
+from conftest import REGION, client_of, create_table
+from harness import DevNode
 
 OTHER = "eu-west-1"
 
@@ -78,25 +78,12 @@ def test_a_directory_keeps_its_region_and_account(request, tmp_path):
     if request.config.getoption("--cluster") or request.config.getoption("--endpoint"):
         pytest.skip("tested with a node of its own")
 
-    def start(*flags):
-        port, ops = free_ports(2)
-        arguments = [
-            os.environ["STATOR_STORAGE_NODE"], "dev",
-            "--data-dir", str(tmp_path / "data"),
-            "--listen", f"127.0.0.1:{port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-            *flags,
-        ]
-        return f"http://127.0.0.1:{port}", Running(arguments, ops, tmp_path / "log")
-
-    url, running = start("--region", "ap-south-1", "--account-id", "123456789012")
-    made = {region: create_table(client_of(url, region)) for region in ("ap-south-1", OTHER)}
-    running.stop()
-    url, running = start()
-    for region, name in made.items():
-        client = client_of(url, region)
-        assert names(client) == [name]
-        arn = client.describe_table(TableName=name)["Table"]["TableArn"]
-        assert arn == f"arn:aws:dynamodb:{region}:123456789012:table/{name}"
-    assert names(client_of(url, "us-east-1")) == []
-    running.stop()
+    with DevNode(tmp_path, "--region", "ap-south-1", "--account-id", "123456789012") as node:
+        made = {region: create_table(client_of(node.url, region)) for region in ("ap-south-1", OTHER)}
+    with DevNode(tmp_path) as node:
+        for region, name in made.items():
+            client = client_of(node.url, region)
+            assert names(client) == [name]
+            arn = client.describe_table(TableName=name)["Table"]["TableArn"]
+            assert arn == f"arn:aws:dynamodb:{region}:123456789012:table/{name}"
+        assert names(client_of(node.url, "us-east-1")) == []

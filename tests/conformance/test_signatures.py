@@ -29,9 +29,8 @@ def node(request, tmp_path_factory):
         {"accessKeyId": key, "secretAccessKey": secret, "principal": "root"} for key, secret in KEYS.items()
     ]
     (folder / "credentials.json").write_text(json.dumps({"credentials": keys}))
-    node = Node(folder, "--credentials-file", str(folder / "credentials.json"))
-    yield node
-    node.running.stop()
+    with Node(folder, "--credentials-file", str(folder / "credentials.json")) as node:
+        yield node
 
 
 class At(SigV4Auth):

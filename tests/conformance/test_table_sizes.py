@@ -9,9 +9,8 @@ from test_ttl import Node, until
 def node(request, tmp_path):
     if request.config.getoption("--cluster") or request.config.getoption("--endpoint"):
         pytest.skip("tested with a node of its own")
-    node = Node(tmp_path, "--table-size-seconds=1")
-    yield node
-    node.running.stop()
+    with Node(tmp_path, "--table-size-seconds=1") as node:
+        yield node
 
 
 def test_items_and_entries_are_counted(node):

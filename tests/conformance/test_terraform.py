@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 from botocore.client import BaseClient
-from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of, free_ports
+from conftest import ACCESS_KEY, REGION, SECRET_KEY, client_of
+from harness import free_ports
 
 pytestmark = [
     pytest.mark.long,

@@ -1,9 +1,8 @@
 """Provisioned throughput is enforced where it is switched on."""
 
-import os
-
 import pytest
-from conftest import Running, create_table, free_ports, make_client
+from conftest import create_table, make_client
+from harness import DevNode
 
 ONE = {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1}
 # Costs 100 write units and 25 read units: 300 seconds of one unit a second are soon used up.
@@ -19,20 +18,8 @@ def held(request, tmp_path_factory):
         pytest.skip("tested with a node of its own")
     if request.config.getoption("--endpoint"):
         pytest.skip("the capacity of a foreign endpoint is not used up")
-    folder = tmp_path_factory.mktemp("held")
-    port, ops = free_ports(2)
-    running = Running(
-        [
-            os.environ["STATOR_STORAGE_NODE"], "dev", "--in-memory",
-            "--throttling", "configured",
-            "--listen", f"127.0.0.1:{port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ],
-        ops,
-        folder / "log",
-    )
-    yield make_client(f"http://127.0.0.1:{port}")
-    running.stop()
+    with DevNode(tmp_path_factory.mktemp("held"), "--throttling=configured", data=None) as node:
+        yield make_client(node.url)
 
 
 def use_up(refused, call, **parameters):

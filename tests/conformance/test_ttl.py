@@ -1,13 +1,13 @@
 """Expiry of items: a node of its own that looks for expired items every second."""
 
-import os
 import time
 import urllib.request
 
 import boto3
 import pytest
 from botocore.config import Config
-from conftest import REGION, Running, create_table, free_ports, make_client
+from conftest import REGION, create_table, make_client
+from harness import DevNode
 
 SOON = 30
 YEAR = 365 * 24 * 60 * 60
@@ -20,20 +20,10 @@ def until(what, condition):
         time.sleep(0.05)
 
 
-class Node:
+class Node(DevNode):
     def __init__(self, folder, *flags):
-        port, self.ops = free_ports(2)
-        self.running = Running(
-            [
-                os.environ["STATOR_STORAGE_NODE"], "dev", "--in-memory", "--ttl-scan-seconds=1",
-                "--listen", f"127.0.0.1:{port}",
-                "--ops-listen", f"127.0.0.1:{self.ops}",
-                *flags,
-            ],
-            self.ops,
-            folder / "log",
-        )
-        self.endpoint = f"http://127.0.0.1:{port}"
+        super().__init__(folder, "--ttl-scan-seconds=1", *flags, data=None)
+        self.endpoint = self.url
         self.client = make_client(self.endpoint)
         self.streams = boto3.client(
             "dynamodbstreams",
@@ -60,9 +50,8 @@ def own_node(request, tmp_path):
     """A node that nothing else uses, for its metrics."""
     if request.config.getoption("--cluster") or request.config.getoption("--endpoint"):
         pytest.skip("reads the metrics of a node of its own")
-    node = Node(tmp_path)
-    yield node
-    node.running.stop()
+    with Node(tmp_path) as node:
+        yield node
 
 
 @pytest.fixture(scope="module")
@@ -71,9 +60,8 @@ def fast(request, tmp_path_factory):
         pytest.skip("tested with a node of its own")
     if request.config.getoption("--endpoint"):
         pytest.skip("the service expires items within two days")
-    node = Node(tmp_path_factory.mktemp("ttl"), "--stream-retention-seconds=8", "--stream-shard-seconds=1")
-    yield node
-    node.running.stop()
+    with Node(tmp_path_factory.mktemp("ttl"), "--stream-retention-seconds=8", "--stream-shard-seconds=1") as node:
+        yield node
 
 
 def expiring_table(node, **settings):

@@ -1,34 +1,26 @@
 """Starts single cache nodes with flags of the test's choice."""
 
-import os
 import pathlib
-import signal
 import time
 import urllib.request
 from collections.abc import Callable
 from typing import Any
 
-from nodes import Program, free_address, over_json
+from harness import DaxProxy
+from nodes import over_json
 
 TIMEOUT_SECONDS = 60
 
 
-class Cache(Program):
+class Cache(DaxProxy):
     """`dax-proxy dev`, and a client that does not retry. `with` waits for readiness, and kills the process."""
 
     def __init__(self, folder: pathlib.Path, upstream: str, *flags: str, name: str = "cache") -> None:
-        self.address = free_address()
-        self.url = f"http://{self.address}"
+        super().__init__("dev", folder / name, upstream, *flags, data=None)
         self.client = over_json(self.url, attempts=1)
-        command = [os.environ["STATOR_DAX_PROXY"], "dev", "--upstream", upstream, "--listen", self.address, *flags]
-        super().__init__(name, command, folder / f"{name}.log")
-
-    def __enter__(self) -> "Cache":
-        self.wait_until_ready()
-        return self
 
     def __exit__(self, *_: object) -> None:
-        self.end(signal.SIGKILL)
+        self.kill()
 
     def metric(self, name: str) -> float:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.ops}/metrics", timeout=TIMEOUT_SECONDS) as answer:

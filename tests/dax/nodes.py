@@ -9,22 +9,17 @@ import http.server
 import json
 import os
 import random
-import signal
 import threading
 import time
 
 import boto3
+import programs  # noqa: F401 (scripts find `harness` only after this import)
 from botocore.config import Config
-from programs import conformance
+from harness import START_SECONDS, DaxProxy, DevNode, free_address
 
 NODES = ("one", "two", "three")
 REGION = "us-east-1"
 KEYS_OF_THE_CALLER = {"aws_access_key_id": "local", "aws_secret_access_key": "local"}
-
-
-def free_address():
-    (port,) = conformance.free_ports(1)
-    return f"127.0.0.1:{port}"
 
 
 def over_json(url, attempts=2):
@@ -41,29 +36,6 @@ def make_table(url, name):
         BillingMode="PAY_PER_REQUEST",
     )
     client.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 0.05, "MaxAttempts": 1200})
-
-
-class Program:
-    """One program under its own addresses, over all its restarts."""
-
-    def __init__(self, name, arguments, log):
-        self.name, self.log = name, log
-        (self.ops,) = conformance.free_ports(1)
-        self.arguments = [*arguments, "--ops-listen", f"127.0.0.1:{self.ops}"]
-        self.start()
-
-    def start(self):
-        self.running = conformance.Running(self.arguments, self.ops, self.log, wait=False)
-
-    def wait_until_ready(self):
-        self.running.wait_until_ready()
-
-    def signal(self, number):
-        self.running.process.send_signal(number)
-
-    def end(self, how):
-        self.signal(how)
-        self.running.process.wait()
 
 
 class ApiServer:
@@ -190,29 +162,21 @@ class Nodes:
     def __init__(self, folder):
         self.folder = folder
         self.api = ApiServer(folder)
-        store = free_address()
-        self.store_url = f"http://{store}"
-        self.store = Program(
-            "storage-node",
-            [os.environ["STATOR_STORAGE_NODE"], "dev", "--listen", store, "--data-dir", str(folder / "store")],
-            folder / "store.log",
-        )
-        self.store.wait_until_ready()
-        self.listen = {name: free_address() for name in NODES}
+        self.store = DevNode(folder / "storage-node").start()
+        self.store_url = self.store.url
         peers = {name: free_address() for name in NODES}
-        self.caches = {}
-        for name in NODES:
-            arguments = [os.environ["STATOR_DAX_PROXY"], "dev", "--upstream", self.store_url]
-            arguments += ["--listen", self.listen[name], "--peer-listen", peers[name], "--insecure-peers"]
-            arguments += ["--peers", ",".join(f"{peer}={address}" for peer, address in peers.items())]
-            arguments += ["--node-name", name, "--lease", "caches", "--data-dir", str(folder / name)]
-            self.caches[name] = Program(name, arguments, folder / f"{name}.log")
+        shared = ["--insecure-peers", "--lease=caches", "--peers", ",".join(f"{name}={at}" for name, at in peers.items())]
+        self.caches = {
+            name: DaxProxy("dev", folder / name, self.store_url, *shared, f"--node-name={name}", f"--peer-listen={at}").spawn()
+            for name, at in peers.items()
+        }
+        self.listen = {name: cache.address for name, cache in self.caches.items()}
         for cache in self.caches.values():
             cache.wait_until_ready()
 
     def wait_until_in_sync(self):
         """Until every cache node but the primary may take its place at once."""
-        deadline = time.monotonic() + conformance.START_SECONDS
+        deadline = time.monotonic() + START_SECONDS
         while len(self.api.listed("vouchers")) < len(NODES) - 1:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"not all replicas vouch: {self.api.lease}")
@@ -220,7 +184,7 @@ class Nodes:
 
     def wait_until_in_sync_again(self):
         """The same after a fault, when the Lease may still list processes that are gone."""
-        writes, deadline = self.api.writes, time.monotonic() + conformance.START_SECONDS
+        writes, deadline = self.api.writes, time.monotonic() + START_SECONDS
         while self.api.writes == writes:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"nobody writes {self.api.lease}")
@@ -229,4 +193,4 @@ class Nodes:
 
     def kill(self):
         for program in [*self.caches.values(), self.store]:
-            program.end(signal.SIGKILL)
+            program.kill()

@@ -1,4 +1,4 @@
-"""What starts programs in the conformance suite, under a name of its own: there it is a `conftest`, as there is one here."""
+"""The fixtures of the conformance suite, renamed because this suite has a `conftest` too. They put `harness` on the path."""
 
 import importlib.util
 import pathlib

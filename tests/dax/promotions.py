@@ -67,9 +67,8 @@ def end(nodes, how):
     check(left, value)
     promoted = nodes.api.taken - ended
     print(f"{primary}, {how.name}: {nodes.api.holder()} after {promoted:.2f} s, pause {pause:.2f} s", flush=True)
-    nodes.caches[primary].running.process.wait()
+    nodes.caches[primary].process.wait()
     nodes.caches[primary].start()
-    nodes.caches[primary].wait_until_ready()
     return promoted, pause
 
 

@@ -25,9 +25,11 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import botocore.session
+import programs  # noqa: F401 (scripts find `harness` only after this import)
 from amazondax import AmazonDaxClient
 from botocore.config import Config
-from nodes import KEYS_OF_THE_CALLER, NODES, REGION, Nodes, Program, Service, free_address, make_table, over_json
+from harness import DaxProxy
+from nodes import KEYS_OF_THE_CALLER, NODES, REGION, Nodes, Service, make_table, over_json
 from remote import ANSWER_SECONDS, Hangs, NoAnswer, Remote
 
 TABLE = "soak"
@@ -59,11 +61,9 @@ class Soak:
         self.nodes = Nodes(folder)
         make_table(self.nodes.store_url, TABLE)
         service = Service(self.nodes.listen.values())
-        self.near = free_address()
-        arguments = [os.environ["STATOR_DAX_PROXY"], "sidecar", "--cluster", service.url, "--listen", self.near]
-        arguments += ["--aws-access-key-id", "local", "--aws-secret-access-key", "local"]
-        self.sidecar = Program("sidecar", [*arguments, "--data-dir", str(folder / "sidecar")], folder / "sidecar.log")
-        self.sidecar.wait_until_ready()
+        key = ["--aws-access-key-id", "local", "--aws-secret-access-key", "local"]
+        self.sidecar = DaxProxy("sidecar", folder / "sidecar", service.url, *key).start()
+        self.near = self.sidecar.address
         os.environ.update(
             STATOR_TABLE=TABLE,
             STATOR_DAX=service.url.replace("http:", "dax:"),
@@ -200,7 +200,6 @@ class Soak:
             program.end(signal.SIGKILL if fault == "killed" else signal.SIGTERM)
             time.sleep(away)
             program.start()
-            program.wait_until_ready()
 
     def freeze(self):
         """With the manual's timeouts, each DAX client gives a call up by itself while all nodes are frozen."""
@@ -276,7 +275,7 @@ class Soak:
     def end(self):
         for remote in self.remotes:
             remote.end()
-        self.sidecar.end(signal.SIGKILL)
+        self.sidecar.kill()
         self.nodes.kill()
 
 

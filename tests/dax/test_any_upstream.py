@@ -16,7 +16,8 @@ import botocore.session
 import pytest
 from amazondax import AmazonDaxClient
 from certificate import certificate
-from conftest import conformance, make_table, without_metadata
+from conftest import make_table, without_metadata
+from harness import START_SECONDS, DaxProxy, free_ports
 
 pytestmark = pytest.mark.extended
 
@@ -42,7 +43,7 @@ def moto(tmp_path_factory):
     """Its URL, the file of its authority, and the one key that it takes."""
     folder = tmp_path_factory.mktemp("moto")
     authority = certificate(folder, "localhost")
-    [port] = conformance.free_ports(1)
+    [port] = free_ports(1)
     # Everything after the three calls that make the key must be signed with it.
     environment = {**os.environ, "INITIAL_NO_AUTH_ACTION_COUNT": "3"}
     arguments = ["-H", "127.0.0.1", "-p", str(port), "-c", str(folder / "tls.crt"), "-k", str(folder / "tls.key")]
@@ -50,7 +51,7 @@ def moto(tmp_path_factory):
         program = pathlib.Path(sys.executable).with_name("moto_server")
         process = subprocess.Popen([program, *arguments], env=environment, stdout=log, stderr=log)
     try:
-        deadline = time.monotonic() + conformance.START_SECONDS
+        deadline = time.monotonic() + START_SECONDS
         while socket.socket().connect_ex(("127.0.0.1", port)):
             assert process.poll() is None and time.monotonic() < deadline, (folder / "log").read_text()
             time.sleep(0.05)
@@ -75,26 +76,11 @@ def straight(moto):
 
 @pytest.fixture(scope="module")
 def before_moto(moto, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("cache")
-    port, ops, peers = conformance.free_ports(3)
     url, authority, key = moto
-    running = conformance.Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev",
-            "--upstream", url,
-            "--upstream-ca-file", authority,
-            "--region", REGION,
-            "--aws-access-key-id", key[0],
-            "--aws-secret-access-key", key[1],
-            "--listen", f"127.0.0.1:{port}",
-            "--peer-listen", f"127.0.0.1:{peers}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ],
-        ops,
-        folder / "log",
-    )
-    yield port
-    running.stop()
+    flags = [f"--upstream-ca-file={authority}", f"--region={REGION}"]
+    flags += [f"--aws-access-key-id={key[0]}", f"--aws-secret-access-key={key[1]}"]
+    with DaxProxy("dev", tmp_path_factory.mktemp("cache"), url, *flags, data=None) as cache:
+        yield cache.port
 
 
 @pytest.fixture(params=["json", "native"])

@@ -1,43 +1,28 @@
 """The published client against a cache that verifies signatures (`serve`): right, wrong, and over a restart of the cache."""
 
 import json
-import os
 
 import botocore.session
 import pytest
 from amazondax import AmazonDaxClient
 from conftest import conformance, eventually
+from harness import DaxProxy
 
 KEY = ("AKIDAPP", "the-secret-of-the-application")
 OTHER_KEY = ("AKIDOTHER", "the-secret-of-another")
 
 
-class Cache:
+class Cache(DaxProxy):
     """A cache with a credentials file and a volume, which can be started again on its port."""
 
     def __init__(self, node, folder):
-        self.folder = folder
-        self.port, self.peers, self.ops = conformance.free_ports(3)
         credentials = [
             {"accessKeyId": key, "secretAccessKey": secret, "principal": name}
             for name, (key, secret) in (("app", KEY), ("other", OTHER_KEY))
         ]
         (folder / "credentials.json").write_text(json.dumps({"credentials": credentials}))
-        self.arguments = [
-            os.environ["STATOR_DAX_PROXY"], "serve",
-            "--upstream", node,
-            "--credentials-file", str(folder / "credentials.json"),
-            "--data-dir", str(folder / "data"),
-            "--listen", f"127.0.0.1:{self.port}",
-            "--peer-listen", f"127.0.0.1:{self.peers}",
-            "--ops-listen", f"127.0.0.1:{self.ops}",
-            "--aws-access-key-id", "any",
-            "--aws-secret-access-key", "any",
-        ]
-        self.start()
-
-    def start(self):
-        self.running = conformance.Running(self.arguments, self.ops, self.folder / "log")
+        flags = [f"--credentials-file={folder / 'credentials.json'}", "--aws-access-key-id=any", "--aws-secret-access-key=any"]
+        super().__init__("serve", folder, node, *flags)
 
     def client(self, key_id=KEY[0], secret=KEY[1], region=conformance.REGION):
         session = botocore.session.get_session()
@@ -47,9 +32,8 @@ class Cache:
 
 @pytest.fixture(scope="module")
 def signed(node, tmp_path_factory):
-    cache = Cache(node, tmp_path_factory.mktemp("signed"))
-    yield cache
-    cache.running.stop()
+    with Cache(node, tmp_path_factory.mktemp("signed")) as cache:
+        yield cache
 
 
 def test_a_right_signature_is_served(signed, hash_table):
@@ -78,7 +62,7 @@ def test_a_client_goes_on_over_a_restart_with_what_it_has_learnt(signed, hash_ta
         for item in items:
             dax.put_item(TableName=hash_table, Item=item)
             assert dax.get_item(TableName=hash_table, Key={"pk": item["pk"]})["Item"] == item
-        signed.running.stop()
+        signed.stop()
         signed.start()
         # The client authorises anew by itself; its ids mean what they meant.
         for item in items:

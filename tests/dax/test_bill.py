@@ -1,47 +1,26 @@
 """What a cache saves the store: units of reads, and none of writes."""
 
-import os
 import urllib.request
 
 import pytest
 from conftest import conformance
+from harness import DaxProxy, DevNode
 
 pytestmark = pytest.mark.extended
 
 
 def test_reads_cost_the_store_once_and_writes_always(tmp_path):
-    node_port, node_ops, cache_port, cache_ops, peers = conformance.free_ports(5)
-    url = f"http://127.0.0.1:{node_port}"
-    node = conformance.Running(
-        [
-            os.environ["STATOR_STORAGE_NODE"], "dev",
-            "--data-dir", str(tmp_path / "node"),
-            "--listen", f"127.0.0.1:{node_port}",
-            "--ops-listen", f"127.0.0.1:{node_ops}",
-        ],
-        node_ops,
-        tmp_path / "node.log",
-    )
-    cache = conformance.Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev",
-            "--upstream", url,
-            "--listen", f"127.0.0.1:{cache_port}",
-            "--peer-listen", f"127.0.0.1:{peers}",
-            "--ops-listen", f"127.0.0.1:{cache_ops}",
-        ],
-        cache_ops,
-        tmp_path / "cache.log",
-    )
+    node = DevNode(tmp_path / "node").start()
+    cache = DaxProxy("dev", tmp_path / "cache", node.url, data=None).start()
 
     def units(kind):
-        with urllib.request.urlopen(f"http://127.0.0.1:{node_ops}/metrics") as answer:
+        with urllib.request.urlopen(f"http://127.0.0.1:{node.ops}/metrics") as answer:
             lines = answer.read().decode().splitlines()
         counted = [line for line in lines if line.startswith(f"stator_consumed_{kind}_capacity_units_total{{")]
         return sum(float(line.rsplit(" ", 1)[1]) for line in counted)
 
-    direct = conformance.make_client(url)
-    through = conformance.make_client(f"http://127.0.0.1:{cache_port}")
+    direct = conformance.make_client(node.url)
+    through = conformance.make_client(cache.url)
     table = conformance.create_table(direct)
     keys = [{"pk": {"S": str(number)}} for number in range(10)]
 

@@ -1,12 +1,12 @@
 """What a native hit may cost the cache, in allocations. `cargo xtask bench etcd` prints this count."""
 
-import os
 import pathlib
 import time
 import urllib.request
 
 import botocore.session
 from amazondax import AmazonDaxClient
+from harness import DaxProxy
 from programs import conformance
 
 HITS = 200
@@ -20,26 +20,22 @@ def allocations(ops_port: int) -> float:
 
 
 def test_a_native_hit_stays_within_its_budget(node: str, tmp_path: pathlib.Path) -> None:
-    port, peers, ops = conformance.free_ports(3)
-    listen = [f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}", f"--ops-listen=127.0.0.1:{ops}"]
-    command = [os.environ["STATOR_DAX_PROXY"], "dev", f"--upstream={node}", *listen]
     table, key = conformance.create_table(conformance.make_client(node)), {"pk": {"S": "hot"}}
     session = botocore.session.get_session()
     session.set_credentials("local", "local")
-    cache = conformance.Running(command, ops, tmp_path / "cache.log")
     costs = []
-    try:
-        with AmazonDaxClient(session, region_name=conformance.REGION, endpoints=[f"127.0.0.1:{port}"]) as dax:
-            dax.put_item(TableName=table, Item=key)
-            for _ in range(5):
-                before, began = allocations(ops), time.monotonic()
-                for _ in range(HITS):
-                    assert dax.get_item(TableName=table, Key=key)["Item"] == key
-                took, after = time.monotonic() - began, allocations(ops)
-                # Background tasks allocate too, so each round subtracts an idle period of the same length.
-                time.sleep(took)
-                costs.append((after - before - (allocations(ops) - after)) / HITS)
-    finally:
-        cache.stop()
+    with (
+        DaxProxy("dev", tmp_path, node, data=None) as cache,
+        AmazonDaxClient(session, region_name=conformance.REGION, endpoints=[cache.address]) as dax,
+    ):
+        dax.put_item(TableName=table, Item=key)
+        for _ in range(5):
+            before, began = allocations(cache.ops), time.monotonic()
+            for _ in range(HITS):
+                assert dax.get_item(TableName=table, Key=key)["Item"] == key
+            took, after = time.monotonic() - began, allocations(cache.ops)
+            # Background tasks allocate too, so each round subtracts an idle period of the same length.
+            time.sleep(took)
+            costs.append((after - before - (allocations(cache.ops) - after)) / HITS)
     assert before > 0, "nothing is counted"
     assert sorted(costs)[2] <= ALLOCATIONS_MAX, costs

@@ -32,7 +32,7 @@ def cached_everywhere(nodes, table):
     clients[nodes.api.holder()].put_item(TableName=table, Item={"pk": {"S": "a"}})
 
     def outcomes():
-        running = (name for name, cache in nodes.caches.items() if cache.running.process.poll() is None)
+        running = (name for name, cache in nodes.caches.items() if cache.process.poll() is None)
         reads = (clients[name].get_item(TableName=table, Key={"pk": {"S": "a"}}) for name in running)
         return [read["ResponseMetadata"]["HTTPHeaders"]["x-stator-cache"] for read in reads]
 
@@ -82,7 +82,7 @@ def test_hits_go_on_with_a_second_for_each_call_and_through_a_stall(nodes, api):
 def test_a_replica_takes_over_with_its_entries_and_does_not_wait_out_the_lease(nodes, api):
     outcomes = cached_everywhere(nodes, "failover")
     api.latency, primary, reads = 1.0, api.holder(), api.reads
-    nodes.caches[primary].end(signal.SIGKILL)
+    nodes.caches[primary].kill()
     try:
         until(lambda: api.holder() != primary)
         # Two nodes that wait out the Lease read it more than twenty times.
@@ -91,7 +91,6 @@ def test_a_replica_takes_over_with_its_entries_and_does_not_wait_out_the_lease(n
     finally:
         api.latency = 0.0
         nodes.caches[primary].start()
-        nodes.caches[primary].wait_until_ready()
 
 
 def test_a_client_goes_on_when_all_nodes_were_killed_at_once(nodes):
@@ -108,8 +107,8 @@ def test_a_client_goes_on_when_all_nodes_were_killed_at_once(nodes):
         for cache in nodes.caches.values():
             cache.signal(signal.SIGKILL)
         for cache in nodes.caches.values():
-            cache.running.process.wait()
-            cache.start()
+            cache.process.wait()
+            cache.spawn()
         # What the client has learnt of names, and from whichever node, means the same.
         for item in items:
             assert eventually(lambda: read(item)) == item

@@ -1,11 +1,11 @@
 """Coherent mode: what others write past the cache is seen through it within a second."""
 
-import os
 import time
 import urllib.request
 
 import pytest
 from conftest import conformance
+from harness import DaxProxy, DevNode
 
 pytestmark = pytest.mark.extended
 
@@ -13,56 +13,30 @@ pytestmark = pytest.mark.extended
 PROMISED, TIMEOUT = 1, 10
 
 
-class Node(conformance.Running):
-    def __init__(self, folder, port, ops):
-        self.arguments = [
-            os.environ["STATOR_STORAGE_NODE"], "dev",
-            "--data-dir", str(folder / "node"),
-            "--stream-shard-seconds=1",
-            "--listen", f"127.0.0.1:{port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-        ]
-        self.log = folder / "node.log"
-        super().__init__(self.arguments, ops, self.log)
-
-
 @pytest.fixture(scope="module")
 def world(tmp_path_factory):
     """A node whose shards end every second, a coherent cache, and a client of each."""
     folder = tmp_path_factory.mktemp("coherent")
-    port, ops, cache, cache_ops = conformance.free_ports(4)
-    node = Node(folder, port, ops)
-    running = conformance.Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev", "--coherent",
-            "--upstream", f"http://127.0.0.1:{port}",
-            "--listen", f"127.0.0.1:{cache}",
-            "--ops-listen", f"127.0.0.1:{cache_ops}",
-        ],
-        cache_ops,
-        folder / "cache.log",
-    )
+    node = DevNode(folder / "node", "--stream-shard-seconds=1").start()
+    cache = DaxProxy("dev", folder / "cache", node.url, "--coherent", data=None).start()
 
     class World:
-        direct = conformance.make_client(f"http://127.0.0.1:{port}")
-        cached = conformance.make_client(f"http://127.0.0.1:{cache}")
+        direct = conformance.make_client(node.url)
+        cached = conformance.make_client(cache.url)
 
         def restart_node(self):
-            self.node.process.kill()
-            self.node.process.wait()
+            node.kill()
             time.sleep(1)
-            self.node = Node(folder, port, ops)
+            node.start()
 
         def metric(self, name):
-            with urllib.request.urlopen(f"http://127.0.0.1:{cache_ops}/metrics", timeout=5) as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{cache.ops}/metrics", timeout=5) as answer:
                 lines = answer.read().decode().splitlines()
             return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(name))
 
-    world = World()
-    world.node = node
-    yield world
-    running.stop()
-    world.node.stop()
+    yield World()
+    cache.stop()
+    node.stop()
 
 
 def make_table(world, view):

@@ -52,7 +52,7 @@ def test_a_query_sees_each_write_and_other_partition_keys_keep_their_pages(fresh
         others.append(query(fresh, table, "pk", "b")[1])
         time.sleep(0.1)
     # A coherent cache drops the table once when it opens the stream, and suspends hits while the store is slow.
-    assert others.count("hit") >= (12 if "--coherent" in fresh.arguments else 19), others
+    assert others.count("hit") >= (12 if "--coherent" in fresh.command else 19), others
     until("a global index", lambda: query(fresh, table, "pk", "a", IndexName="same_key") == (20, "hit"))
     until("another one", lambda: query(fresh, table, "x", "x", IndexName="other_key") == (20, "hit"))
 

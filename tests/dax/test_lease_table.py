@@ -10,7 +10,8 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 from caches import Cache, outcome, until
-from nodes import NODES, free_address, over_json
+from harness import free_address
+from nodes import NODES, over_json
 from programs import conformance
 from test_freshness import invalidate
 
@@ -32,7 +33,7 @@ def caches(node: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list
     ]
     with contextlib.ExitStack() as stack:
         for cache in started:
-            stack.push(cache)
+            stack.push(cache.spawn())
         for cache in started:
             cache.wait_until_ready()
             cache.client = over_json(cache.url, attempts=5)
@@ -118,7 +119,6 @@ def test_entries_outlive_a_rolling_restart_and_a_killed_primary(caches: list[Cac
         stopped.end(how)
         primary_of([other for other in caches if other is not stopped])
         stopped.start()
-        stopped.wait_until_ready()
         until("its stream", lambda stopped=stopped: "reading the stream" in stopped.log.read_text())
     until("hits of the table", lambda: values(caches, table) == [("1", "hit")] * 3)
     for cache in caches:

@@ -59,7 +59,7 @@ def read_both_ways(cache: Cache, native: socket.socket, batch: int) -> None:
 
 
 def heap_bytes(cache: Cache) -> int:
-    status = pathlib.Path(f"/proc/{cache.running.process.pid}/status").read_text()
+    status = pathlib.Path(f"/proc/{cache.process.pid}/status").read_text()
     return int(re.findall(r"RssAnon:\s+(\d+) kB", status)[0]) << 10
 
 

@@ -7,12 +7,12 @@ import json
 import os
 import pathlib
 import re
-import signal
 import threading
 
 import pytest
 from caches import until
-from nodes import Program, free_address, over_json
+from harness import DaxProxy
+from nodes import over_json
 
 pytestmark = pytest.mark.extended
 
@@ -47,31 +47,19 @@ def test_a_node_renews_the_key_of_its_role(tmp_path: pathlib.Path, monkeypatch: 
 
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Endpoint)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    url, listen = f"http://127.0.0.1:{server.server_port}", free_address()
-    client = over_json(f"http://{listen}")
+    url, callers = f"http://127.0.0.1:{server.server_port}", tmp_path / "credentials.json"
+    cache = DaxProxy("serve", tmp_path, url, f"--credentials-file={callers}")
+    client = over_json(cache.url)
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", url)
-    callers = tmp_path / "credentials.json"
     callers.write_text(
         json.dumps({"credentials": [{"accessKeyId": "local", "secretAccessKey": "local", "principal": "app"}]})
     )
-    flags = [
-        "--upstream",
-        url,
-        "--listen",
-        listen,
-        "--credentials-file",
-        str(callers),
-        "--data-dir",
-        str(tmp_path / "data"),
-    ]
-    cache = Program("cache", [os.environ["STATOR_DAX_PROXY"], "serve", *flags], tmp_path / "cache.log")
     try:
-        cache.wait_until_ready()
-        until("a second key", lambda: client.list_tables() and len(signers) >= 2)
+        with cache.killed_at_exit():
+            until("a second key", lambda: client.list_tables() and len(signers) >= 2)
     finally:
-        cache.end(signal.SIGKILL)
         server.shutdown()
     assert all(token == key.replace("ROLE", "token") for key, token in signers), signers

@@ -1,6 +1,5 @@
 """The published client and boto3 through a cache in a pod (`sidecar`), behind a cache that verifies signatures."""
 
-import os
 import time
 
 import boto3
@@ -8,29 +7,19 @@ import botocore.session
 import pytest
 from amazondax import AmazonDaxClient
 from conftest import conformance
+from harness import DaxProxy
 from test_authorization import KEY, OTHER_KEY, Cache
 
 
 @pytest.fixture(scope="module")
 def cluster(node, tmp_path_factory):
-    cache = Cache(node, tmp_path_factory.mktemp("cluster"))
-    yield cache
-    cache.running.stop()
+    with Cache(node, tmp_path_factory.mktemp("cluster")) as cache:
+        yield cache
 
 
-class Sidecar:
+class Sidecar(DaxProxy):
     def __init__(self, cluster, folder):
-        self.port, ops = conformance.free_ports(2)
-        arguments = [
-            os.environ["STATOR_DAX_PROXY"], "sidecar",
-            "--cluster", f"http://127.0.0.1:{cluster.port}",
-            "--listen", f"127.0.0.1:{self.port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-            "--data-dir", str(folder / "data"),
-            "--aws-access-key-id", KEY[0],
-            "--aws-secret-access-key", KEY[1],
-        ]
-        self.running = conformance.Running(arguments, ops, folder / "log")
+        super().__init__("sidecar", folder, cluster.url, f"--aws-access-key-id={KEY[0]}", f"--aws-secret-access-key={KEY[1]}")
 
     def dax(self, key=KEY):
         session = botocore.session.get_session()
@@ -49,9 +38,8 @@ class Sidecar:
 
 @pytest.fixture(scope="module")
 def sidecar(cluster, tmp_path_factory):
-    sidecar = Sidecar(cluster, tmp_path_factory.mktemp("sidecar"))
-    yield sidecar
-    sidecar.running.stop()
+    with Sidecar(cluster, tmp_path_factory.mktemp("sidecar")) as sidecar:
+        yield sidecar
 
 
 def test_items_and_pages_are_what_the_store_has(sidecar, table, direct):

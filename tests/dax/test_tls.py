@@ -1,33 +1,20 @@
 """The published client over `daxs://`: it checks the chain and the name of the Service against every node."""
 
-import os
-
 import botocore.session
 import pytest
 from amazondax import AmazonDaxClient
 from certificate import certificate
 from conftest import conformance
+from harness import DaxProxy, free_ports
 
 
 @pytest.fixture
 def sealed(node, tmp_path):
     """A cache with a TLS port and a certificate for `localhost`: its URL, and the file of the authority."""
     authority = certificate(tmp_path, "localhost")
-    port, ops, tls = conformance.free_ports(3)
-    running = conformance.Running(
-        [
-            os.environ["STATOR_DAX_PROXY"], "dev",
-            "--upstream", node,
-            "--listen", f"127.0.0.1:{port}",
-            "--ops-listen", f"127.0.0.1:{ops}",
-            "--tls-listen", f"127.0.0.1:{tls}",
-            "--tls-dir", str(tmp_path),
-        ],
-        ops,
-        tmp_path / "log",
-    )
-    yield tls, authority
-    running.stop()
+    (tls,) = free_ports(1)
+    with DaxProxy("dev", tmp_path, node, f"--tls-listen=127.0.0.1:{tls}", f"--tls-dir={tmp_path}", data=None):
+        yield tls, authority
 
 
 def client(url):

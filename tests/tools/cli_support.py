@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from conftest import conformance
+from harness import DevNode
 
 DEADLINE_SECONDS = 90
 
@@ -74,23 +75,7 @@ def rows(text):
 
 
 @contextlib.contextmanager
-def running(variable, mode, folder, *flags, ops=None):
-    """A node or a cache of its own for one test. `variable` names the program."""
-    ops = ops or conformance.free_ports(1)[0]
-    folder.mkdir()
-    command = [os.environ[variable], mode, f"--data-dir={folder / 'data'}", f"--ops-listen=127.0.0.1:{ops}", *flags]
-    program = conformance.Running(command, ops, folder / "log", wait=False)
-    try:
-        program.wait_until_ready()
-        yield program
-    finally:
-        program.process.kill()
-        program.process.wait()
-
-
-@contextlib.contextmanager
 def dev_node(folder, *flags):
     """Gives its URL."""
-    (port,) = conformance.free_ports(1)
-    with running("STATOR_STORAGE_NODE", "dev", folder, f"--listen=127.0.0.1:{port}", *flags):
-        yield f"http://127.0.0.1:{port}"
+    with DevNode(folder, *flags).killed_at_exit() as node:
+        yield node.url

@@ -5,12 +5,13 @@ import os
 import pathlib
 
 import pytest
+from harness import DaxProxy
 
 pytest.register_assert_rewrite("migrate_at_amazon", "migrate_switch")
 
 ROOT = pathlib.Path(__file__).parents[2]
 
-# It starts programs, and is a `conftest` like this file. So it needs a name of its own.
+# It has shared fixtures, and is a `conftest` like this file. So it needs a name of its own.
 _specification = importlib.util.spec_from_file_location("conformance_fixtures", ROOT / "tests/conformance/conftest.py")
 conformance = importlib.util.module_from_spec(_specification)
 _specification.loader.exec_module(conformance)
@@ -31,14 +32,6 @@ def cluster(tmp_path_factory):
 @pytest.fixture(scope="module")
 def cluster_cache(cluster, tmp_path_factory):
     """A cache in front of the first node of `cluster`."""
-    folder = tmp_path_factory.mktemp("cache")
-    port, ops, peers = conformance.free_ports(3)
-    command = [os.environ["STATOR_DAX_PROXY"], "dev", f"--upstream={cluster.url}", f"--data-dir={folder / 'data'}"]
-    command += [f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}", f"--ops-listen=127.0.0.1:{ops}"]
-    with pytest.MonkeyPatch.context() as environment:
-        environment.setenv("AWS_ACCESS_KEY_ID", conformance.ACCESS_KEY)
-        environment.setenv("AWS_SECRET_ACCESS_KEY", conformance.SECRET_KEY)
-        running = conformance.Running(command, ops, folder / "log")
-    running.url = f"http://127.0.0.1:{port}"
-    yield running
-    running.stop()
+    key = {"AWS_ACCESS_KEY_ID": conformance.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": conformance.SECRET_KEY}
+    with DaxProxy("dev", tmp_path_factory.mktemp("cache"), cluster.url, env=os.environ | key) as running:
+        yield running

@@ -12,6 +12,7 @@ import urllib.parse
 import pytest
 from conftest import conformance
 from console_support import DEADLINE_SECONDS, PLAIN_HOST
+from harness import DaxProxy, DevNode, free_ports
 from playwright.sync_api import sync_playwright
 
 CHROMIUM_FLAGS = [
@@ -30,25 +31,12 @@ class Dev:
     """A `storage-node dev` that throttles, and knows of the cache in front of it."""
 
     def __init__(self, folder):
-        port, ops, cache_port, cache_ops, peers = conformance.free_ports(5)
-        self.url, self.cache_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{cache_port}"
+        (cache_ops,) = free_ports(1)
+        self.node = DevNode(folder, "--throttling=configured", f"--cache-metrics=127.0.0.1:{cache_ops}")
+        self.cache = DaxProxy("dev", folder / "cache", self.node.url, ops=cache_ops)
+        self.url, self.cache_url = self.node.url, self.cache.url
         self.buckets = folder / "data/backups"
         self.client = conformance.make_client(self.url)
-        node = [os.environ["STATOR_STORAGE_NODE"], "dev", f"--data-dir={folder / 'data'}", "--throttling=configured"]
-        node += [
-            f"--listen=127.0.0.1:{port}",
-            f"--ops-listen=127.0.0.1:{ops}",
-            f"--cache-metrics=127.0.0.1:{cache_ops}",
-        ]
-        cache = [os.environ["STATOR_DAX_PROXY"], "dev", f"--upstream={self.url}", f"--data-dir={folder / 'cache'}"]
-        cache += [f"--listen=127.0.0.1:{cache_port}", f"--ops-listen=127.0.0.1:{cache_ops}"]
-        cache += [f"--peer-listen=127.0.0.1:{peers}"]
-        self.node = conformance.Running(node, ops, folder / "node.log")
-        try:
-            self.cache = conformance.Running(cache, cache_ops, folder / "cache.log")
-        except RuntimeError:
-            self.node.stop()
-            raise
 
     def table(self, items=(), **settings):
         """Makes a table with the string keys `pk` and `sk`, unless the settings name other types."""
@@ -67,9 +55,8 @@ class Dev:
 @pytest.fixture(scope="module")
 def dev(tmp_path_factory):
     running = Dev(tmp_path_factory.mktemp("dev"))
-    yield running
-    running.cache.stop()
-    running.node.stop()
+    with running.node, running.cache:
+        yield running
 
 
 @pytest.fixture(scope="module")

@@ -35,13 +35,11 @@ def admin_of(cluster: Any, number: int) -> Caller:
 
 
 def kill(cluster: Any, number: int) -> None:
-    cluster.nodes[number].process.kill()
-    cluster.nodes[number].process.wait()
+    cluster.nodes[number].kill()
 
 
 def restart(cluster: Any, number: int) -> None:
-    cluster.nodes[number] = cluster.start(number)
-    cluster.nodes[number].wait_until_ready()
+    cluster.nodes[number].start()
 
 
 def key(pk: str, sk: str = "1") -> Json:

@@ -4,13 +4,13 @@ import time
 
 from amazon_stream import A_DAY, Shape
 from cli_support import eventually
-from conftest import conformance
+from harness import free_ports
 from migrate_support import WORKER_SECONDS, World, metrics
 
 
 def the_lag_is_unknown_behind_empty_pages(world: World) -> None:
     migration, journal = world.filled(view=None)
-    name, [ops] = migration.name, conformance.free_ports(1)
+    name, [ops] = migration.name, free_ports(1)
     with migration.from_amazon(Shape(partitions=1, history=[1400, 1300, 1200, 1100])) as amazon:
         stream = amazon.stream(migration.source.enable_stream(name))
         stream.holds_closed_shards = True
@@ -69,7 +69,7 @@ def expiries_of_another_region_are_no_writes(world: World) -> None:
 
 def an_outage_is_reported_while_it_lasts(world: World) -> None:
     migration, journal = world.filled(view=None)
-    name, [ops] = migration.name, conformance.free_ports(1)
+    name, [ops] = migration.name, free_ports(1)
     with migration.from_amazon() as amazon, migration.to_amazon() as target:
         stream = amazon.stream(migration.source.enable_stream(name))
         with migration.running("--read-units=5", "--segments=1", f"--ops-listen=127.0.0.1:{ops}") as worker:

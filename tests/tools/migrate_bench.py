@@ -12,30 +12,19 @@ import statistics
 import subprocess
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
 
-from regions import HOST, until, unused_ports
+from harness import DevNode
+from regions import until, unused_ports
 
 ENVIRONMENT = {"AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "local", "AWS_SECRET_ACCESS_KEY": "local"}
 
 
-def is_ready(ops: int) -> bool:
-    with contextlib.suppress(OSError), urllib.request.urlopen(f"http://{HOST}:{ops}/readyz", timeout=1):
-        return True
-    return False
-
-
 @contextlib.contextmanager
 def node(folder: pathlib.Path, ports: Iterator[int]) -> Iterator[str]:
-    api, ops = next(ports), next(ports)
-    flags = [f"--data-dir={folder}", f"--listen={HOST}:{api}", f"--ops-listen={HOST}:{ops}"]
-    with subprocess.Popen([os.environ["STATOR_STORAGE_NODE"], "dev", *flags], stderr=subprocess.DEVNULL) as process:
-        try:
-            until(lambda: is_ready(ops))
-            yield f"http://{HOST}:{api}"
-        finally:
-            process.kill()
+    with DevNode(folder, port=next(ports), ops=next(ports)).killed_at_exit(wait=False) as running:
+        until(running.is_ready)
+        yield running.url
 
 
 def command(endpoint: str, *arguments: str) -> list[str]:

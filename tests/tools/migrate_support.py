@@ -21,6 +21,7 @@ from amazon_stream import Shape
 from botocore.config import Config
 from cli_support import DEADLINE_SECONDS, Stator, eventually
 from conftest import conformance
+from harness import free_ports
 
 Json = dict[str, Any]
 ITEMS = 60
@@ -72,7 +73,7 @@ class Endpoint:
 
 @contextlib.contextmanager
 def moto_server(log: pathlib.Path) -> Iterator[str]:
-    [port] = conformance.free_ports(1)
+    [port] = free_ports(1)
     command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:

@@ -10,7 +10,8 @@ import urllib.parse
 import urllib.request
 
 import yaml
-from conftest import ROOT, conformance
+from conftest import ROOT
+from harness import free_ports
 
 CHART = ROOT / "charts/stator"
 ALERTS = {
@@ -66,7 +67,7 @@ class Prometheus:
             "scrape_configs": scrape_configs,
         }
         (folder / "prometheus.yaml").write_text(yaml.safe_dump(config))
-        self.address = f"127.0.0.1:{conformance.free_ports(1)[0]}"
+        self.address = f"127.0.0.1:{free_ports(1)[0]}"
         command = ["prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=data"]
         with open(folder / "log", "wb") as log:
             command.append(f"--web.listen-address={self.address}")

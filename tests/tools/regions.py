@@ -7,7 +7,6 @@ import json
 import os
 import pathlib
 import socket
-import subprocess
 import threading
 import time
 import urllib.error
@@ -21,8 +20,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.client import BaseClient
 from botocore.config import Config
 from botocore.credentials import Credentials
+from harness import HOST, Member, write_credentials
 
-HOST = "127.0.0.1"
 LISTENERS = ("api", "admin", "ops", "rpc", "replication")
 T = TypeVar("T")
 Key = tuple[str, str]
@@ -91,11 +90,10 @@ class Region:
         self.name, self.folder, self.key = name, folder, key or (name, name)
         folder.mkdir(parents=True)
         (folder / "backups").mkdir()
-        root = {"accessKeyId": self.key[0], "secretAccessKey": self.key[1], "principal": "root"}
-        (folder / "credentials.json").write_text(json.dumps({"credentials": [root]}))
+        write_credentials(folder, *self.key)
         self.ports = [{listener: next(ports) for listener in LISTENERS} for _ in range(nodes)]
         self.line = Line([own["replication"] for own in self.ports], delay)
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.processes: dict[int, Member] = {}
         self.db = self.client()
         # A test may change these three before it starts a node.
         self.program = os.environ["STATOR_STORAGE_NODE"]
@@ -103,19 +101,20 @@ class Region:
         self.called_ports = [own["rpc"] for own in self.ports]
 
     def start(self, node: int) -> None:
-        peers = ",".join(f"node-{number}={HOST}:{port}" for number, port in enumerate(self.called_ports))
-        flags = {f"{listener}-listen": f"{HOST}:{port}" for listener, port in self.ports[node].items()}
-        flags |= {"region": self.name, "node-name": f"node-{node}", "rack": f"rack-{node}", "peers": peers}
-        flags |= {"data-dir": f"node-{node}", "credentials-file": "credentials.json"}
-        flags |= {"backup-store": (self.folder / "backups").as_uri()}
-        command = [self.program, "serve", "--insecure", *(f"--{k}={v}" for k, v in flags.items())]
-        environment = os.environ | self.environment
-        with (self.folder / f"node-{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        self.processes[node] = Member(
+            self.folder,
+            f"node-{node}",
+            *(f"--region={self.name}", f"--rack=rack-{node}", f"--backup-store={(self.folder / 'backups').as_uri()}"),
+            ports=self.ports[node],
+            peers={f"node-{number}": f"{HOST}:{port}" for number, port in enumerate(self.called_ports)},
+            program=self.program,
+            appends=True,
+            cwd=self.folder,
+            env=os.environ | self.environment,
+        ).spawn()
 
     def kill(self, node: int) -> None:
-        with self.processes.pop(node) as process:
-            process.kill()
+        self.processes.pop(node).kill()
 
     def close(self) -> None:
         for node in list(self.processes):
@@ -126,13 +125,7 @@ class Region:
         return f"http://{HOST}:{self.ports[node][listener]}"
 
     def is_ready(self) -> bool:
-        for node, process in self.processes.items():
-            assert process.poll() is None, (self.folder / f"node-{node}.log").read_text()
-            try:
-                urllib.request.urlopen(self.url("ops", node) + "/readyz", timeout=5).close()
-            except OSError:
-                return False
-        return True
+        return all(member.is_ready() for member in self.processes.values())
 
     def client(self, service: str = "dynamodb", node: int = 0, attempts: int = 10) -> BaseClient:
         key = {"aws_access_key_id": self.key[0], "aws_secret_access_key": self.key[1]}

@@ -54,7 +54,9 @@ def item(key: str, size: int = 1000) -> dict[str, object]:
 
 
 def processor_seconds(region: Region) -> float:
-    fields = [pathlib.Path(f"/proc/{process.pid}/stat").read_text().split() for process in region.processes.values()]
+    fields = [
+        pathlib.Path(f"/proc/{member.process.pid}/stat").read_text().split() for member in region.processes.values()
+    ]
     return sum(int(own[13]) + int(own[14]) for own in fields) / os.sysconf("SC_CLK_TCK")
 
 
@@ -156,7 +158,7 @@ def report_visibility(setting: str, regions: list[Region], seconds: int, rate: f
 def separate_cpus(regions: list[Region]) -> Iterator[None]:
     """Gives the writing Region half of the CPUs. The other Region and the clients share the rest."""
     cpus = sorted(os.sched_getaffinity(0))
-    writers, readers = ([process.pid for process in region.processes.values()] for region in regions)
+    writers, readers = ([member.process.pid for member in region.processes.values()] for region in regions)
 
     def pin(pids: list[int], allowed: list[int]) -> None:
         for thread in (thread for pid in pids for thread in os.listdir(f"/proc/{pid}/task")):

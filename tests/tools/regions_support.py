@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from cli_support import Stator
-from conftest import conformance
+from harness import free_ports
 from regions import Region, paired, until
 
 TABLE = "things"
-PORTS = iter(lambda: conformance.free_ports(1)[0], None)
+PORTS = iter(lambda: free_ports(1)[0], None)
 Items = dict[str, str]
 Json = dict[str, Any]
 

@@ -135,7 +135,7 @@ def watch_memory(region: Region, ended: threading.Event) -> None:
     peak = 0
     while not ended.wait(0.2):
         with contextlib.suppress(KeyError, OSError, IndexError):
-            status = pathlib.Path(f"/proc/{region.processes[0].pid}/status").read_text()
+            status = pathlib.Path(f"/proc/{region.processes[0].process.pid}/status").read_text()
             peak = max(peak, int(status.split("RssAnon:")[1].split()[0]))
     print(f"  anonymous memory, at most: {peak >> 10} MiB")
 

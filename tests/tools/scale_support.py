@@ -119,7 +119,7 @@ def folder_bytes(folder: pathlib.Path) -> int:
 
 def processor_seconds(region: Region) -> list[float]:
     """Of each node."""
-    stats = (pathlib.Path(f"/proc/{process.pid}/stat").read_text() for process in region.processes.values())
+    stats = (pathlib.Path(f"/proc/{member.process.pid}/stat").read_text() for member in region.processes.values())
     return [sum(map(int, stat.rsplit(")", 1)[1].split()[11:13])) / os.sysconf("SC_CLK_TCK") for stat in stats]
 
 

@@ -238,9 +238,8 @@ def test_a_restarted_node_without_a_quorum_trusts_no_issued_key(cluster: Any, ad
     """Its catalog could lack a revocation of any age."""
     user = admin.new_user(allow("dynamodb:GetItem"))
     for node in cluster.nodes:
-        node.process.kill()
-        node.process.wait()
-    cluster.nodes[0] = cluster.start(0)
+        node.kill()
+    cluster.nodes[0].spawn()
 
     def serves_administrators() -> bool:
         try:
@@ -253,7 +252,8 @@ def test_a_restarted_node_without_a_quorum_trusts_no_issued_key(cluster: Any, ad
         assert get(user, table) == "ServiceUnavailable"
         assert admin.send("dynamodb", "POST", "/v1/access", json.dumps({"nonce": [7] * 16}).encode(), {})[0] == 503
     finally:
-        cluster.nodes[1:] = [cluster.start(1), cluster.start(2)]
+        for node in cluster.nodes[1:]:
+            node.spawn()
     eventually(lambda: get(user, table) is None)
     for node in cluster.nodes:
         node.wait_until_ready()

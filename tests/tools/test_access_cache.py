@@ -2,7 +2,6 @@
 
 import base64
 import json
-import os
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -43,6 +42,7 @@ from cli_support import Stator
 from conftest import conformance
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
+from harness import DaxProxy, DevNode, Server, free_address, free_ports
 from test_api_tls import issue
 from test_encryption import started, under, with_vault
 
@@ -61,32 +61,29 @@ class Site:
 
     folder: Path
     stack: ExitStack
-    running: dict[str, Any] = field(default_factory=dict)
+    running: dict[str, Server] = field(default_factory=dict)
 
-    def start(self, program: str, name: str, *flags: str, port: int | None = None) -> str:
-        free, ops = conformance.free_ports(2)
-        address, home = f"127.0.0.1:{port or free}", self.folder / name
-        home.mkdir(exist_ok=True)
-        command = [os.environ[program], *flags, f"--listen={address}", f"--ops-listen=127.0.0.1:{ops}"]
-        command += [f"--data-dir={home / 'data'}"]
-        self.running[name] = conformance.Running(["env", "-i", *command], ops, home / "log")
-        self.stack.callback(self.running[name].stop)
-        return f"http://{address}"
+    def start(self, server: Server) -> str:
+        self.running[server.name] = self.stack.enter_context(server)
+        return server.url
+
+    def store(self, name: str, *flags: str) -> str:
+        return self.start(DevNode(self.folder / name, *flags, env={}))
 
     @contextmanager
     def paused(self, *names: str) -> Iterator[None]:
         with ExitStack() as stack:
             for name in names:
-                self.running[name].process.send_signal(signal.SIGSTOP)
-                stack.callback(self.running[name].process.send_signal, signal.SIGCONT)
+                self.running[name].signal(signal.SIGSTOP)
+                stack.callback(self.running[name].signal, signal.SIGCONT)
             yield
 
     def cache(self, name: str, store: Caller, *flags: str, port: int | None = None) -> str:
-        own = [f"--upstream={store.url}", f"--credentials-file={self.folder / 'keys.json'}", *key_flags(store)]
-        return self.start("STATOR_DAX_PROXY", name, "serve", *own, *flags, port=port)
+        own = [f"--credentials-file={self.folder / 'keys.json'}", *key_flags(store)]
+        return self.start(DaxProxy("serve", self.folder / name, store.url, *own, *flags, port=port, env={}))
 
     def sidecar(self, name: str, cluster: str, *flags: str, port: int | None = None) -> str:
-        return self.start("STATOR_DAX_PROXY", name, "sidecar", f"--cluster={cluster}", *flags, port=port)
+        return self.start(DaxProxy("sidecar", self.folder / name, cluster, *flags, port=port, env={}))
 
     def has_event(self, name: str, *texts: str) -> bool:
         lines = (self.folder / name / "log").read_text().splitlines()
@@ -117,12 +114,12 @@ def admin(shared: Site) -> Caller:
     keys = shared.folder / "keys.json"
     key = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
     keys.write_text(json.dumps({"credentials": [key]}))
-    return Caller(shared.start("STATOR_STORAGE_NODE", "store", "dev", f"--credentials-file={keys}", *AUDITED))
+    return Caller(shared.store("store", f"--credentials-file={keys}", *AUDITED))
 
 
 @pytest.fixture(scope="module")
 def replica(shared: Site, admin: Caller) -> str:
-    first, second = (f"127.0.0.1:{port}" for port in conformance.free_ports(2))
+    first, second = (f"127.0.0.1:{port}" for port in free_ports(2))
     flags = [f"--peers=a={first},b={second}", "--insecure-peers", "--audit-log=stdout"]
     shared.cache("primary", admin, "--node-name=a", f"--peer-listen={first}", *flags)
     return shared.cache("replica", admin, "--node-name=b", f"--peer-listen={second}", *flags)
@@ -337,7 +334,7 @@ def test_a_table_that_is_made_again_shows_nothing_of_the_one_before(
 
     name, first, second = unique("table"), unique("cache"), unique("cache")
     table, key = {"TableName": name}, strings(pk="mine")
-    peers = [f"127.0.0.1:{port}" for port in conformance.free_ports(2)]
+    peers = [f"127.0.0.1:{port}" for port in free_ports(2)]
     flags = [f"--peers=a={peers[0]},b={peers[1]}", "--insecure-peers"]
     url = site.cache(first, admin, "--node-name=a", f"--peer-listen={peers[0]}", *flags)
     other = site.cache(second, admin, "--node-name=b", f"--peer-listen={peers[1]}", *flags)
@@ -483,7 +480,7 @@ def test_the_feed_names_only_items_that_the_key_may_read_whole(admin: Caller, re
 def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_is_off(
     site: Site, admin: Caller, tmp_path: Path, has_key: bool
 ) -> None:
-    marker, ports = unique("marker"), conformance.free_ports(3)
+    marker, ports = unique("marker"), free_ports(3)
     names = [unique("cache"), unique("sidecar"), unique("direct")]
     writes = [{"PutRequest": {"Item": strings(pk=key, **{marker + key: marker})}} for key in "ab"]
     with ExitStack() as stack:
@@ -513,7 +510,7 @@ def test_attribute_names_outlive_a_restart_and_are_in_no_file_unless_encryption_
 
 
 def test_required_tls_closes_the_plain_port(site: Site, admin: Caller, table: Json, tmp_path: Path) -> None:
-    tls, [port] = issue(tmp_path / "tls"), conformance.free_ports(1)
+    tls, [port] = issue(tmp_path / "tls"), free_ports(1)
     plain = admin.at(site.cache("tls", admin, f"--tls-dir={tls}", f"--tls-listen=127.0.0.1:{port}", "--require-tls"))
     assert "requires TLS" in json.dumps(plain.call("GetItem", item(table)))
     assert plain.send("dynamodb", "GET", "/", b"", {})[0] == 200
@@ -530,18 +527,16 @@ def test_a_key_of_kind_cache_learns_of_expiry_and_says_that_it_cannot_elect(site
     root = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
     own = {"accessKeyId": "cache", "secretAccessKey": "of-the-cache", "principal": "cache", "kind": "cache"}
     keys.write_text(json.dumps({"credentials": [root, own]}))
-    peer, api, ops = (f"127.0.0.1:{port}" for port in conformance.free_ports(3))
-    flags = [f"--credentials-file={keys}", f"--cache-metrics={ops}"]
-    store = Caller(site.start("STATOR_STORAGE_NODE", unique("store"), "dev", *flags))
+    peer, [ops] = free_address(), free_ports(1)
+    flags = [f"--credentials-file={keys}", f"--cache-metrics=127.0.0.1:{ops}"]
+    store = Caller(site.store(unique("store"), *flags))
     limited = replace(store, key="cache", secret="of-the-cache")
     assert limited.must("DescribeTimeToLive", TableName=store.new_table()["TableName"])
 
-    command = [os.environ["STATOR_DAX_PROXY"], "serve", f"--upstream={store.url}", f"--credentials-file={keys}"]
-    command += [f"--listen={api}", f"--ops-listen={ops}", f"--peer-listen={peer}", f"--peers={name}={peer}"]
-    command += [f"--node-name={name}", "--insecure-peers", "--lease-table=leases", f"--data-dir={tmp_path / 'data'}"]
-    cache = conformance.Running(["env", "-i", *command, *key_flags(limited)], int(ops.split(":")[1]), tmp_path / "log")
-    site.stack.callback(cache.stop)
-    eventually(lambda: b"may not use --lease-table" in urlopen(f"http://{ops}/readyz", timeout=30).read())
+    flags = [f"--credentials-file={keys}", f"--peer-listen={peer}", f"--peers={name}={peer}", f"--node-name={name}"]
+    flags += ["--insecure-peers", "--lease-table=leases", *key_flags(limited)]
+    site.start(DaxProxy("serve", tmp_path / "cache", store.url, *flags, ops=ops, env={}))
+    eventually(lambda: b"may not use --lease-table" in urlopen(f"http://127.0.0.1:{ops}/readyz", timeout=30).read())
     stator = Stator("--endpoint", store.url)
     eventually(lambda: "serves no hits: its key may not use --lease-table" in stator("status", code=None).out)
 

@@ -33,7 +33,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 def admin(site: Site) -> Caller:
     (site.folder / "keys.json").write_text(json.dumps({"credentials": [ROOT_KEY, APP_KEY, CACHE_KEY]}))
     (keys := site.folder / "store.json").write_text(json.dumps({"credentials": [ROOT_KEY, CACHE_KEY]}))
-    return Caller(site.start("STATOR_STORAGE_NODE", "store", "dev", f"--credentials-file={keys}", *AUDITED))
+    return Caller(site.store("store", f"--credentials-file={keys}", *AUDITED))
 
 
 def holder(key: Json, url: str) -> Caller:
@@ -141,7 +141,7 @@ def test_readiness_warns_while_the_credentials_file_is_unusable(tmp_path: pathli
     (keys := tmp_path / "keys.json").write_text(json.dumps({"credentials": [ROOT_KEY]}))
     with ExitStack() as stack:
         site = Site(tmp_path, stack)
-        admin = Caller(site.start("STATOR_STORAGE_NODE", "store", "dev", f"--credentials-file={keys}"))
+        admin = Caller(site.store("store", f"--credentials-file={keys}"))
         cache = Caller(site.cache("cache", admin))
 
         def warns(name: str) -> bool:

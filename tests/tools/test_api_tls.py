@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 from access_support import DENIED, Caller, Json, allow, code, eventually, policy
 from botocore.exceptions import ClientError
-from cli_support import running
 from conftest import conformance
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
+from harness import DevNode, Member, write_credentials
 
 pytestmark = pytest.mark.extended
 
@@ -42,18 +42,12 @@ def tls(tmp_path: Path) -> Path:
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
     """Starts `serve`, and returns the addresses of its API and admin ports."""
-    key = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
-    (tmp_path / "keys.json").write_text(json.dumps({"credentials": [key]}))
+    write_credentials(tmp_path, conformance.ACCESS_KEY, conformance.SECRET_KEY)
     with ExitStack() as stack:
 
         def serve(*flags: str) -> tuple[str, str]:
-            ports = conformance.free_ports(4)
-            api, admin, rpc, ops = (f"127.0.0.1:{port}" for port in ports)
-            command = [os.environ["STATOR_STORAGE_NODE"], "serve", "--node-name=a", f"--peers=a={rpc}", "--insecure"]
-            command += [f"--data-dir={tmp_path / 'data'}", f"--credentials-file={tmp_path / 'keys.json'}", *flags]
-            command += [f"--api-listen={api}", f"--admin-listen={admin}", f"--rpc-listen={rpc}", f"--ops-listen={ops}"]
-            stack.callback(conformance.Running(command, ports[3], tmp_path / "log").stop)
-            return api, admin
+            ports = stack.enter_context(Member(tmp_path, "a", *flags)).ports
+            return f"127.0.0.1:{ports['api']}", f"127.0.0.1:{ports['admin']}"
 
         yield serve
 
@@ -140,11 +134,9 @@ def test_a_node_fetches_the_keys_of_listed_issuers_only(
 
 
 def test_the_end_of_the_certificate_is_a_metric(tls: Path, tmp_path: Path) -> None:
-    port, ops = conformance.free_ports(2)
-    flags = [f"--listen=127.0.0.1:{port}", f"--api-tls-dir={tls}"]
     with (
-        running("STATOR_STORAGE_NODE", "dev", tmp_path / "node", *flags, ops=ops),
-        urllib.request.urlopen(f"http://127.0.0.1:{ops}/metrics", timeout=30) as answer,
+        DevNode(tmp_path / "node", f"--api-tls-dir={tls}").killed_at_exit() as node,
+        urllib.request.urlopen(f"http://127.0.0.1:{node.ops}/metrics", timeout=30) as answer,
     ):
         metrics = answer.read().decode()
     end = x509.load_pem_x509_certificate((tls / "tls.crt").read_bytes()).not_valid_after_utc

@@ -54,8 +54,7 @@ def test_backups_and_retention_continue_without_the_node_that_ran_them(tmp_path:
         assert client.scan(TableName="restored", ConsistentRead=True)["Items"] == [ITEM]
     finally:
         for node in cluster.nodes:
-            node.process.kill()
-            node.process.wait()
+            node.kill()
 
 
 def test_a_new_table_expires_no_backup_of_a_deleted_namesake(tmp_path: pathlib.Path) -> None:

@@ -13,8 +13,9 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows, running
+from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows
 from conftest import conformance
+from harness import DaxProxy, Member, free_ports, member_ports
 
 pytestmark = pytest.mark.extended
 
@@ -87,7 +88,7 @@ def test_status_says_what_is_wrong_and_what_to_do(stator, cluster):
     finally:
         for number in [1, 2]:
             if cluster.nodes[number].process.poll() is not None:
-                cluster.nodes[number] = cluster.start(number)
+                cluster.nodes[number].spawn()
 
 
 def test_a_wrong_port_key_or_region_is_explained(stator, cluster, admin):
@@ -100,13 +101,12 @@ def test_a_wrong_port_key_or_region_is_explained(stator, cluster, admin):
 
 
 def test_status_shows_the_hits_of_a_cache_and_misses_one_that_is_gone(tmp_path):
-    port, peers, ops = conformance.free_ports(3)
+    port, ops = free_ports(2)
     with dev_node(tmp_path / "node", f"--cache-metrics=127.0.0.1:{ops}") as url:
         stator, cached = Stator("--endpoint", url), Stator("--endpoint", f"http://127.0.0.1:{port}")
         table = conformance.create_table(conformance.make_client(url))
         stator("put", table, "pk=a")
-        flags = [f"--upstream={url}", f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}"]
-        with running("STATOR_DAX_PROXY", "dev", tmp_path / "cache", *flags, ops=ops):
+        with DaxProxy("dev", tmp_path / "cache", url, port=port, ops=ops).killed_at_exit():
 
             def after_a_read():
                 cached("get", table, "a")
@@ -197,16 +197,12 @@ def test_drain_moves_the_leaderships(stator):
     assert "Add another node first" in stator("remove-node", "node-1", "--no-wait", code=1).err
 
 
-def test_drain_moves_the_replicas(stator, cluster, tmp_path):
-    api, rpc, admin = conformance.free_ports(3)
-    flags = [
-        *["--node-name=node-3", "--rack=rack-0", "--insecure", f"--credentials-file={cluster.folder}/credentials.json"],
-        f"--peers=node-0=127.0.0.1:{cluster.ports[0][1]},node-3=127.0.0.1:{rpc}",
-        *[f"--{name}-listen=127.0.0.1:{port}" for name, port in [("api", api), ("rpc", rpc), ("admin", admin)]],
-    ]
-    with running("STATOR_STORAGE_NODE", "serve", tmp_path / "node-3", *flags):
+def test_drain_moves_the_replicas(stator, cluster):
+    ports = member_ports()
+    peers = {"node-0": f"127.0.0.1:{cluster.ports[0][1]}", "node-3": f"127.0.0.1:{ports['rpc']}"}
+    with Member(cluster.folder, "node-3", "--rack=rack-0", ports=ports, peers=peers).killed_at_exit():
         eventually(lambda: nodes(stator).get("node-3", {}).get("replicas"))
-        itself = Stator("--endpoint", f"http://127.0.0.1:{admin}")
+        itself = Stator("--endpoint", f"http://127.0.0.1:{ports['admin']}")
         assert "--no-wait" in itself("drain", "node-3", "--replicas", code=1).err
         assert stator("drain", "node-3", "--cancel").out == "node-3 stays in the cluster\n"
         assert "--no-wait" in itself("remove-node", "node-3", code=1).err
@@ -227,7 +223,7 @@ def test_a_node_that_lost_its_volume_fails_the_scrub_and_is_replaced(
         assert "node-2: not checked" in scrub and "not verified as healthy: " in scrub
         shutil.rmtree(cluster.folder / "node-2")
     finally:
-        cluster.nodes[2] = cluster.start(2)
+        cluster.nodes[2].spawn()
     remedy = f"{shlex.join(['stator', *stator.command[1:]])} replace-node node-2"
     eventually(lambda: remedy in stator("status", code=None).out)
     # The node may lack a leader for a moment, and the command is safe to repeat.

@@ -12,6 +12,7 @@ import termios
 import pytest
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows
 from conftest import ROOT, conformance
+from harness import free_ports
 
 DIGITS = "12345678901234567890123456789012345678"
 
@@ -113,7 +114,7 @@ def test_the_exit_code_tells_no_from_failure(stator, api, table):
 
 
 def test_an_endpoint_that_does_not_answer_is_named_with_the_next_step():
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     said = Stator("--endpoint", f"http://127.0.0.1:{port}")("tables", code=1).err
     assert f"error: http://127.0.0.1:{port} does not answer" in said
     assert "hint: name a running node" in said

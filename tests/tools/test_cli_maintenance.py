@@ -1,24 +1,20 @@
 """`stator raise-formats`, `backup-store` and `trim-stream`. Commands for several nodes are in test_cli_cluster.py."""
 
-import os
 import pathlib
 import shutil
 import subprocess
 
 from cli_support import Stator, dev_node, eventually
 from conftest import ROOT, conformance
+from harness import DevNode
 
 
 def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
     archive = ROOT / "storage-node/tests/fixtures/volume-008d308.tar.gz"
     subprocess.run(["tar", "-xzf", archive], cwd=tmp_path, check=True)
-    port, ops = conformance.free_ports(2)
-    command = [os.environ["STATOR_STORAGE_NODE"], "dev", f"--data-dir={tmp_path / 'volume-008d308'}"]
-    command += [f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-    node = conformance.Running(command, ops, tmp_path / "log")
-    try:
-        stator = Stator("--endpoint", f"http://127.0.0.1:{port}", "--region", "us-east-1")
-        assert f"stator --endpoint http://127.0.0.1:{port} raise-formats" in stator("status", code=None).out
+    with DevNode(tmp_path, data="volume-008d308") as node:
+        stator = Stator("--endpoint", node.url, "--region", "us-east-1")
+        assert f"stator --endpoint {node.url} raise-formats" in stator("status", code=None).out
         assert "add --yes to raise the format level from 1 to" in stator("raise-formats", code=1).err
         assert "not level 99" in stator("raise-formats", "--level=99", code=1).err
         assert stator.json("status", code=None)["cluster"]["formatLevel"] == 1
@@ -28,8 +24,6 @@ def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
         assert "older programs refuse" in stator("raise-formats", "--yes").out
         stator(*vectors)
         assert "the newest that its nodes know" in stator("raise-formats").out
-    finally:
-        node.stop()
 
 
 def test_a_check_of_the_backup_store_misses_a_lost_backup(tmp_path: pathlib.Path) -> None:

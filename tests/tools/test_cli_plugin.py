@@ -12,8 +12,8 @@ import urllib.request
 
 import boto3
 import pytest
-from cli_support import DEADLINE_SECONDS, Stator, eventually, rows, running
-from conftest import conformance
+from cli_support import DEADLINE_SECONDS, Stator, eventually, rows
+from harness import Member, write_credentials
 
 pytestmark = pytest.mark.extended
 
@@ -27,15 +27,9 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 def ports(tmp_path_factory):
     """Those of a node in the Region berlin-1 that has the table `orders` and takes only `KEY`."""
     folder = tmp_path_factory.mktemp("plugin")
-    key = {"accessKeyId": KEY["AWS_ACCESS_KEY_ID"], "secretAccessKey": KEY["AWS_SECRET_ACCESS_KEY"]}
-    (folder / "credentials.json").write_text(json.dumps({"credentials": [key | {"principal": "root"}]}))
-    api, rpc, admin = conformance.free_ports(3)
-    flags = [
-        *[f"--node-name={POD}", f"--peers={POD}=127.0.0.1:{rpc}", "--rack=b", "--region=berlin-1", "--insecure"],
-        f"--credentials-file={folder}/credentials.json",
-        *[f"--{name}-listen=127.0.0.1:{port}" for name, port in [("api", api), ("rpc", rpc), ("admin", admin)]],
-    ]
-    with running("STATOR_STORAGE_NODE", "serve", folder / "node", *flags):
+    write_credentials(folder, KEY["AWS_ACCESS_KEY_ID"], KEY["AWS_SECRET_ACCESS_KEY"])
+    with Member(folder, POD, "--rack=b", "--region=berlin-1").killed_at_exit() as node:
+        api, admin = node.ports["api"], node.ports["admin"]
         client = boto3.client(
             "dynamodb",
             "berlin-1",

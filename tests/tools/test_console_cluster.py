@@ -21,8 +21,7 @@ def admin_url(cluster):
 
 
 def kill(cluster, number):
-    cluster.nodes[number].process.kill()
-    cluster.nodes[number].process.wait()
+    cluster.nodes[number].kill()
 
 
 def test_only_the_right_key_gets_in_and_it_stays_in_memory(page, cluster):
@@ -96,8 +95,7 @@ def test_the_page_tells_of_a_node_that_dies_and_comes_back(page, cluster):
         expect(page.get_by_role("link", name="Cluster")).to_contain_text("1 down")
         expect(page.get_by_text("--cache-metrics")).to_be_visible()
     finally:
-        cluster.nodes[2] = cluster.start(2)
-        cluster.nodes[2].wait_until_ready()
+        cluster.nodes[2].start()
     page.get_by_role("link", name="Cluster").click()
     expect(ready).to_contain_text("3 of 3")
     expect(page.get_by_role("link", name="Cluster")).not_to_contain_text("down")
@@ -106,6 +104,5 @@ def test_the_page_tells_of_a_node_that_dies_and_comes_back(page, cluster):
     try:
         expect(page.get_by_role("alert")).to_contain_text("cannot be reached")
     finally:
-        cluster.nodes[0] = cluster.start(0)
-        cluster.nodes[0].wait_until_ready()
+        cluster.nodes[0].start()
     expect(page.get_by_role("alert")).to_have_count(0)

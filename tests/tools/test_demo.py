@@ -9,6 +9,7 @@ import subprocess
 import sys
 import urllib.request
 
+import harness
 import pytest
 from cli_support import eventually
 from conftest import conformance
@@ -32,9 +33,9 @@ def is_free(port):
 @pytest.fixture
 def ports():
     for _ in range(100):
-        [first] = conformance.free_ports(1)
+        [first] = harness.free_ports(1)
         row = range(first, first + PORTS)
-        if row[-1] in conformance.PORTS and all(map(conformance.reserve, row[1:])):
+        if row[-1] in harness.PORTS and all(map(harness.reserve, row[1:])):
             return row
     raise RuntimeError(f"no {PORTS} free ports in a row")
 

@@ -17,6 +17,7 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 from conftest import ROOT, conformance
+from harness import DaxProxy, free_ports
 from regions import Region, paired, until
 
 pytestmark = pytest.mark.extended
@@ -38,7 +39,7 @@ def started(
         for flag, value in flags.items():
             environment.setenv(f"STATOR_{flag.upper()}", value)
         key = (conformance.ACCESS_KEY, conformance.SECRET_KEY)
-        with paired(folder, iter(conformance.free_ports(5 * nodes)), nodes, names=(name,), key=key) as [region]:
+        with paired(folder, iter(free_ports(5 * nodes)), nodes, names=(name,), key=key) as [region]:
             yield region
 
 
@@ -151,20 +152,9 @@ def test_a_marker_is_in_no_file_unless_encryption_is_off(tmp_path: pathlib.Path,
     with started(
         tmp_path, 3 if has_key else 1, has_key=has_key, ttl_scan_seconds="1", log_filter="debug,openraft=error,h2=info"
     ) as region:
-        port, ops, peers = conformance.free_ports(3)
-        command = ["env", f"AWS_ACCESS_KEY_ID={region.key[0]}", f"AWS_SECRET_ACCESS_KEY={region.key[1]}"]
-        command += [
-            os.environ["STATOR_DAX_PROXY"],
-            "dev",
-            f"--upstream={region.url('api')}",
-            f"--data-dir={tmp_path}/cache",
-        ]
-        command += [f"--listen=127.0.0.1:{port}", f"--peer-listen=127.0.0.1:{peers}", f"--ops-listen=127.0.0.1:{ops}"]
-        cache = conformance.Running(command, ops, tmp_path / "cache.log")
-        try:
-            use_every_path(conformance.make_client(f"http://127.0.0.1:{port}", retries={"max_attempts": 5}), region)
-        finally:
-            cache.stop()
+        key = {"AWS_ACCESS_KEY_ID": region.key[0], "AWS_SECRET_ACCESS_KEY": region.key[1]}
+        with DaxProxy("dev", tmp_path / "cache", region.url("api"), env=os.environ | key) as cache:
+            use_every_path(conformance.make_client(cache.url, retries={"max_attempts": 5}), region)
         assert status(region)["state"] == ("On" if has_key else "Off")
         assert "problem" not in status(region) and not status(region)["mayHoldPlainRemnants"]
         if not has_key:

@@ -15,6 +15,7 @@ from datetime import datetime, timezone
 
 import pytest
 from conftest import ROOT, conformance
+from harness import DaxProxy, DevNode, free_ports
 
 EXAMPLES = ROOT / "examples"
 sys.path.append(str(EXAMPLES))
@@ -49,11 +50,8 @@ def environment():
 
 
 def node_with(folder, *flags):
-    port, ops = conformance.free_ports(2)
-    places = ["--data-dir", folder / "data", "--listen", f"127.0.0.1:{port}", "--ops-listen", f"127.0.0.1:{ops}"]
-    running = conformance.Running([os.environ["STATOR_STORAGE_NODE"], "dev", *places, *flags], ops, folder / "log")
-    yield f"http://127.0.0.1:{port}"
-    running.stop()
+    with DevNode(folder, *flags) as running:
+        yield running.url
 
 
 @pytest.fixture(scope="module")
@@ -73,7 +71,7 @@ def moto(environment):
     """Another implementation of DynamoDB, and an S3."""
     from moto.server import ThreadedMotoServer
 
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     server = ThreadedMotoServer("127.0.0.1", port, verbose=False)
     server.start()
     yield f"http://127.0.0.1:{port}"
@@ -185,14 +183,8 @@ def test_without_an_endpoint_an_example_calls_nobody(run, name):
 
 
 def test_with_fresh_queries_the_cache_example_sees_its_write(run, node, tmp_path):
-    port, ops = conformance.free_ports(2)
-    command = [os.environ["STATOR_DAX_PROXY"], "dev", "--fresh-queries", f"--upstream={node}"]
-    command += [f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-    cache = conformance.Running(command, ops, tmp_path / "cache.log")
-    try:
-        printed = run("cache_in_front", f"http://127.0.0.1:{port}", node)
-    finally:
-        cache.stop()
+    with DaxProxy("dev", tmp_path / "cache", node, "--fresh-queries", data=None) as cache:
+        printed = run("cache_in_front", cache.url, node)
     assert "GetItem: hit, price 20\n  Query: miss, price 20\n" in printed
 
 

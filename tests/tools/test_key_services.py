@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 import boto3
 import pytest
 from botocore.exceptions import ClientError
-from conftest import conformance
+from harness import free_ports
 from regions import Region, until
 from test_encrypted_backups import archive, back_up, check, folder_of, restored, wrapped_by
 from test_encryption import (
@@ -87,7 +87,7 @@ class TokenReview(http.server.BaseHTTPRequestHandler):
 @pytest.fixture
 def vault(tmp_path: pathlib.Path) -> Iterator[Service]:
     program = os.environ.get("STATOR_VAULT") or pytest.skip("STATOR_VAULT names no program")
-    address, ca = f"127.0.0.1:{conformance.free_ports(2)[0]}", tmp_path / "vault-ca.pem"
+    address, ca = f"127.0.0.1:{free_ports(2)[0]}", tmp_path / "vault-ca.pem"
 
     def write(path: str, **body: object) -> object:
         url, headers = f"https://{address}/v1/{path}", {"X-Vault-Token": "root"}
@@ -144,7 +144,7 @@ def vault(tmp_path: pathlib.Path) -> Iterator[Service]:
 
 @pytest.fixture
 def moto(tmp_path: pathlib.Path) -> Iterator[Service]:
-    [port] = conformance.free_ports(1)
+    [port] = free_ports(1)
     url, credentials = f"http://127.0.0.1:{port}", {"aws_access_key_id": "id", "aws_secret_access_key": "secret"}
     for name, value in credentials.items():
         (tmp_path / name.upper()).write_text(value)

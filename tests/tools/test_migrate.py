@@ -14,7 +14,7 @@ import migrate_switch
 import pytest
 from amazon_stream import BUSY
 from cli_support import dev_node, eventually
-from conftest import conformance
+from harness import free_ports
 from migrate_support import ITEMS, Endpoint, Journal, Migration, World, item, metrics, moto_server, repeating
 
 pytestmark = pytest.mark.extended
@@ -178,7 +178,7 @@ def an_application_that_moved_too_early_keeps_its_writes(world: World) -> None:
 
 def a_second_process_waits_and_takes_over(world: World) -> None:
     migration, journal = world.filled()
-    name, [ops] = migration.name, conformance.free_ports(1)
+    name, [ops] = migration.name, free_ports(1)
     with migration.running(*SLOWLY) as first:
         eventually(lambda: migration.progress().get("copiedItems"))
         with migration.running("--stay", f"--ops-listen=127.0.0.1:{ops}") as second:
@@ -234,7 +234,7 @@ def a_replaced_table_fails(side: str, world: World) -> None:
 
 def a_disabled_stream_fails(world: World) -> None:
     migration, _ = world.filled()
-    [ops] = conformance.free_ports(1)
+    [ops] = free_ports(1)
     with migration.running("--stay", f"--ops-listen=127.0.0.1:{ops}") as worker:
         worker.wait_until_it_says("writers may stop now")
         migration.source.client.update_table(TableName=migration.name, StreamSpecification={"StreamEnabled": False})

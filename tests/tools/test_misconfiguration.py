@@ -6,33 +6,23 @@ import os
 import pathlib
 import shutil
 import socket
-import subprocess
-from collections.abc import Iterator
 
 import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError
 from cli_support import Stator, dev_node, environment, eventually
 from conftest import conformance
+from harness import DaxProxy, DevNode, Member, free_ports, member_ports, write_credentials
 
 pytestmark = pytest.mark.extended
 
-SERVE = "serve --node-name=a --peers=a=127.0.0.1:0,b=127.0.0.1:0,c=127.0.0.1:0 --insecure --credentials-file=keys"
-KEYS = '{"credentials": [{"accessKeyId": "%s", "secretAccessKey": "%s", "principal": "root"}]}'
+KEYS = "--credentials-file=credentials.json"
+SERVE = f"serve --node-name=a --peers=a=127.0.0.1:0,b=127.0.0.1:0,c=127.0.0.1:0 --insecure {KEYS}"
 
 
 @pytest.fixture(autouse=True)
 def in_own_directory(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "keys").write_text(KEYS % (conformance.ACCESS_KEY, conformance.SECRET_KEY))
-
-
-@contextlib.contextmanager
-def started(variable: str, *arguments: str, **variables: str) -> Iterator[None]:
-    with subprocess.Popen([os.environ[variable], *arguments], env=environment(**variables)) as process:
-        try:
-            yield
-        finally:
-            process.kill()
+    write_credentials(tmp_path, conformance.ACCESS_KEY, conformance.SECRET_KEY)
 
 
 @pytest.mark.parametrize(
@@ -81,16 +71,15 @@ def test_an_import_names_the_list_of_its_bad_rows(tmp_path: pathlib.Path) -> Non
 
 @pytest.mark.parametrize("variable", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
 def test_an_admin_command_with_a_wrong_key_names_the_variables(tmp_path: pathlib.Path, variable: str) -> None:
-    with dev_node(tmp_path / "node", "--credentials-file=keys") as url:
+    with dev_node(tmp_path / "node", KEYS) as url:
         done = Stator(program=os.environ["STATOR_STORAGE_NODE"], **{variable: "wrong"})("scrub", "--admin", url, code=1)
         assert variable in done.out + done.err
 
 
 @pytest.mark.parametrize("variable", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"])
 def test_a_cache_with_a_wrong_key_does_not_blame_the_client(tmp_path: pathlib.Path, variable: str) -> None:
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     client = conformance.make_client(f"http://127.0.0.1:{port}")
-    flags = ["--data-dir=cache", f"--listen=127.0.0.1:{port}", "--ops-listen=127.0.0.1:0", "--peer-listen=127.0.0.1:0"]
 
     def refusal() -> str | None:
         with contextlib.suppress(EndpointConnectionError):
@@ -99,29 +88,27 @@ def test_a_cache_with_a_wrong_key_does_not_blame_the_client(tmp_path: pathlib.Pa
             return str(refused.value)
         return None
 
-    with (
-        dev_node(tmp_path / "node", "--credentials-file=keys") as url,
-        started("STATOR_DAX_PROXY", "dev", f"--upstream={url}", *flags, **{variable: "wrong"}),
-    ):
-        assert "the cache's own signature" in eventually(refusal)
+    with dev_node(tmp_path / "node", KEYS) as url:
+        cache = DaxProxy("dev", tmp_path / "cache", url, port=port, env=environment(**{variable: "wrong"}))
+        with cache.killed_at_exit(wait=False):
+            assert "the cache's own signature" in eventually(refusal)
 
 
 def test_the_status_finds_a_wrong_ca_and_allows_for_a_moved_data_directory() -> None:
     configure = Stator("configure", "new", program=os.environ["STATOR_STORAGE_NODE"])
     for folder in ("ours", "theirs"):
         configure(folder, "a=127.0.0.1", "b=127.0.0.2", "c=127.0.0.3")
-    rpc, admin = (dict(zip("abc", conformance.free_ports(3), strict=True)) for _ in range(2))
-    peers = ",".join(f"{name}=127.0.0.1:{port}" for name, port in rpc.items())
+    ports = {name: member_ports() for name in "abc"}
+    peers = {name: f"127.0.0.1:{own['rpc']}" for name, own in ports.items()}
 
-    def serve(name: str, certificates: str = "ours") -> contextlib.AbstractContextManager[None]:
-        flags = [f"--node-name={name}", f"--data-dir={name}", f"--peers={peers}", "--credentials-file=keys"]
-        flags += [f"--rpc-listen=127.0.0.1:{rpc[name]}", f"--admin-listen=127.0.0.1:{admin[name]}"]
-        flags += ["--api-listen=127.0.0.1:0", "--ops-listen=127.0.0.1:0", f"--tls-dir={certificates}/nodes/a/tls"]
-        return started("STATOR_STORAGE_NODE", "serve", *flags)
+    def serve(name: str, certificates: str = "ours") -> contextlib.AbstractContextManager[Member]:
+        tls = f"{certificates}/nodes/a/tls"
+        member = Member(pathlib.Path(), name, ports=ports[name], peers=peers, tls=tls, env=environment())
+        return member.killed_at_exit(wait=False)
 
     def findings(name: str, awaited: str) -> str:
         """Those that the node itself reports, once its status has the awaited text."""
-        stator = Stator("--endpoint", f"http://127.0.0.1:{admin[name]}")
+        stator = Stator("--endpoint", f"http://127.0.0.1:{ports[name]['admin']}")
         eventually(lambda: awaited in stator("status", code=None).out)
         return str(stator.json("status", code=None)["cluster"]["findings"])
 
@@ -160,17 +147,16 @@ def test_unknown_members_of_manifests_and_peer_files_are_named(node: str, tmp_pa
     assert 'unknown member "adress"' in Stator("--endpoint", node)("peer", "add", "peer", code=1).err
 
 
-def test_a_new_node_lists_tables_only_once_it_can_create_one() -> None:
-    (port,) = conformance.free_ports(1)
-    client = conformance.make_client(f"http://127.0.0.1:{port}")
+def test_a_new_node_lists_tables_only_once_it_can_create_one(tmp_path: pathlib.Path) -> None:
+    node = DevNode(tmp_path, env=environment())
+    client = conformance.make_client(node.url)
 
     def lists() -> bool:
         with contextlib.suppress(ClientError, EndpointConnectionError):
             return bool(client.list_tables())
         return False
 
-    flags = ["--data-dir=data", f"--listen=127.0.0.1:{port}", "--ops-listen=127.0.0.1:0"]
-    with started("STATOR_STORAGE_NODE", "dev", *flags):
+    with node.killed_at_exit(wait=False):
         # Many calls in a row, because the gap lasted only milliseconds on an idle machine.
         eventually(lambda: any(lists() for _ in range(500)))
         assert [conformance.create_table(client)] == client.list_tables()["TableNames"]

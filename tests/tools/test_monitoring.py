@@ -225,12 +225,11 @@ def test_promtool_finds_no_fault_in_what_the_programs_serve(cluster, cache, tabl
 
 @contextlib.contextmanager
 def killed(cluster, number):
-    cluster.nodes[number].process.kill()
-    cluster.nodes[number].process.wait()
+    cluster.nodes[number].kill()
     try:
         yield
     finally:
-        cluster.nodes[number] = cluster.start(number)
+        cluster.nodes[number].spawn()
 
 
 def test_alerts_fire_when_nodes_die_and_end_when_they_return(cluster, prometheus, client, table):

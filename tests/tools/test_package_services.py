@@ -19,6 +19,7 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 from conftest import conformance
+from harness import Program, free_ports
 
 UNITS = ["stator-storage-node.service", "stator-dax-proxy.service"]
 ITEM = {"pk": {"S": "installed"}}
@@ -49,7 +50,7 @@ def assignments(file):
     return [line.split("=", 1) for line in file.read_text().splitlines() if "=" in line and not line.startswith("#")]
 
 
-class Service(conformance.Running):
+class Service(Program):
     def __init__(self, root, unit, ports):
         lines = assignments(one(root, f"usr/**/systemd/system/{unit}"))
         settings = dict(lines)
@@ -62,10 +63,11 @@ class Service(conformance.Running):
         user, group = map(int, account.groups())
         state = root / "var/lib" / settings["StateDirectory"]
         run("install", "-d", "-o", str(user), "-g", str(group), "-m", settings["StateDirectoryMode"], state)
-        self.ops = environment["STATOR_OPS_LISTEN"].rpartition(":")[2]
         program, *arguments = settings["ExecStart"].split()
-        self.process = subprocess.Popen(
+        super().__init__(
             [root / program[1:], *arguments],
+            ops=int(environment["STATOR_OPS_LISTEN"].rpartition(":")[2]),
+            log=None,
             env=environment,
             cwd=root,
             user=user,
@@ -89,13 +91,11 @@ class Service(conformance.Running):
 def serving(root):
     """Runs both services, and yields a client of the cache that has the installed key."""
     usual = ["7000", "7001", "8000", "8111", "8112", "9090", "9091", "9111"]
-    ports = dict(zip(usual, map(str, conformance.free_ports(len(usual))), strict=True))
+    ports = dict(zip(usual, map(str, free_ports(len(usual))), strict=True))
     key = {name.lower(): value for name, value in assignments(root / "etc/stator/key.env")}
     with contextlib.ExitStack() as running:
         for unit in UNITS:
-            service = Service(root, unit, ports)
-            running.callback(service.stop)
-            service.wait_until_ready()
+            service = running.enter_context(Service(root, unit, ports))
             assert service.listens_on() == {"0100007F"}, "not only on 127.0.0.1"
         for port in ("7000", "8112"):
             with pytest.raises(ConnectionRefusedError):

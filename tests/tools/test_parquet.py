@@ -23,6 +23,7 @@ import pyarrow.parquet
 import pytest
 from cli_support import dev_node, eventually
 from conftest import conformance
+from harness import free_ports
 from target_support import Json, Table, secret, started
 
 pytestmark = pytest.mark.extended
@@ -376,7 +377,7 @@ def test_a_table_that_returns_with_another_key_gets_a_new_copy(node: str, tmp_pa
 @contextlib.contextmanager
 def lake(folder: Path) -> Iterator[tuple[str, str]]:
     """Serves `folder/objects/lake` as the bucket `lake`. Gives the endpoint, and the folder with its key."""
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     key = secret(folder / "key", {"AWS_ACCESS_KEY_ID": "lake", "AWS_SECRET_ACCESS_KEY": "secret-of-the-lake"})
     (folder / "objects/lake").mkdir(parents=True)
     server = [os.environ["STATOR_S3_SERVER"], str(folder / "objects"), f"--port={port}"]

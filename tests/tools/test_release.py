@@ -16,7 +16,8 @@ import time
 
 import pytest
 import yaml
-from conftest import ROOT, conformance
+from conftest import ROOT
+from harness import free_ports
 from stand_ins import StandIns
 from test_package_services import one, package, run
 
@@ -110,7 +111,7 @@ def crane(*words):
 @pytest.fixture
 def registry(tmp_path, monkeypatch):
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path / "docker"))
-    [port] = conformance.free_ports(1)
+    [port] = free_ports(1)
     address = f"127.0.0.1:{port}"
     with subprocess.Popen([os.environ["STATOR_CRANE"], "registry", "serve", "--address", address]) as server:
         for _ in range(1000):

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from conftest import conformance
+from harness import free_ports
 from regions import Region, until
 from scale_support import KEY, back_up, cluster, finish_import, start_import, write_files
 
@@ -19,7 +19,7 @@ TEXT = "to be or not to be " * 10_000
 
 def ports() -> Iterator[int]:
     while True:
-        yield from conformance.free_ports(5)
+        yield from free_ports(5)
 
 
 def units(read: int) -> dict[str, Any]:

@@ -14,6 +14,7 @@ import pytest
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, rows
 from conftest import conformance
 from dateutil.parser import isoparse
+from harness import free_ports
 from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, serving
 
 pytestmark = pytest.mark.extended
@@ -87,7 +88,7 @@ def case(own_node: str, tmp_path: pathlib.Path) -> Iterator[Case]:
 def test_a_handler_gets_lambdas_event_and_a_restart_goes_on_at_the_checkpoint(case: Case) -> None:
     case.put(0)
     flags = ("--table", case.name, "--url", case.url)
-    (ops,) = conformance.free_ports(1)
+    (ops,) = free_ports(1)
     worker = case.start_with(*flags, f"--ops-listen=127.0.0.1:{ops}")
     case.put(1)
     assert case.batches(1) == [[1]]

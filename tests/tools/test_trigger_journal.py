@@ -24,6 +24,7 @@ from amazon_stream import BUSY
 from botocore.exceptions import BotoCoreError, ClientError
 from cli_support import Stator, dev_node, eventually
 from conftest import conformance
+from harness import DevNode
 from trigger_support import STREAM, Answer, Json, answer, failed_from, numbers, serving
 
 pytestmark = pytest.mark.extended
@@ -37,28 +38,14 @@ ITEMS_OF_A_WRITER = 100 if KILLS else 40
 
 class Nodes:
     def __init__(self, folder: pathlib.Path) -> None:
-        self.folder, self.cluster = folder, conformance.Cluster(folder, *SMALL) if KILLS else None
-        self.ports = self.cluster.ports if self.cluster else [conformance.free_ports(2)]
-        self.urls = [f"http://127.0.0.1:{own[0]}" for own in self.ports]
-        self.running = self.cluster.nodes if self.cluster else [self.start(0)]
-
-    def start(self, number: int):
-        if self.cluster:
-            return self.cluster.start(number)
-        port, ops = self.ports[0]
-        flags = [f"--data-dir={self.folder / 'data'}", f"--listen=127.0.0.1:{port}", f"--ops-listen=127.0.0.1:{ops}"]
-        return conformance.Running([os.environ["STATOR_STORAGE_NODE"], "dev", *flags, *SMALL], ops, self.folder / "log")
-
-    def kill(self, number: int) -> None:
-        self.running[number].process.kill()
-        self.running[number].process.wait()
+        self.running = conformance.Cluster(folder, *SMALL).nodes if KILLS else [DevNode(folder, *SMALL).start()]
+        self.urls = [node.url for node in self.running]
 
     def restart(self, number: int) -> None:
-        self.kill(number)
+        self.running[number].kill()
         # Long enough for the others to elect leaders.
-        time.sleep(3 if self.cluster else 0)
-        self.running[number] = self.start(number)
-        self.running[number].wait_until_ready()
+        time.sleep(3 if KILLS else 0)
+        self.running[number].start()
 
 
 class Journal:
@@ -128,8 +115,8 @@ class Journal:
 def nodes(tmp_path: pathlib.Path) -> Iterator[Nodes]:
     started = Nodes(tmp_path)
     yield started
-    for number in range(len(started.urls)):
-        started.kill(number)
+    for node in started.running:
+        node.kill()
 
 
 @contextlib.contextmanager

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from access_support import allow
 from cli_support import eventually
-from conftest import conformance
+from harness import free_ports
 from migrate_support import metrics
 from test_trigger import Case, stop
 from tls_only import TlsNode
@@ -49,7 +49,7 @@ def test_an_outage_behind_a_proxy_uses_up_no_retries(case: Case, kind: str) -> N
 def test_records_that_crash_the_handler_are_found_and_reported_until_acknowledged(case: Case) -> None:
     case.respond = lambda event: Answer(502 if 2 in numbers(event) else 0 if 5 in numbers(event) else 200)
     case.put(1, 2, 3, 4, 5, 6)
-    (ops,) = conformance.free_ports(1)
+    (ops,) = free_ports(1)
     worker = case.start(f"--ops-listen=127.0.0.1:{ops}", MaximumRetryAttempts=1, BisectBatchOnFunctionError=True)
     assert counts_after(case, 6) == {"delivered": 4, "givenUp": 2, "discarded": 2}
     assert "gave up 2 records without a failure destination" in case.stator("trigger", "status", case.name, code=3).out

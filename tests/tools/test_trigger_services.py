@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import trustme
 from cli_support import eventually
-from conftest import conformance
 from cryptography.hazmat.primitives import serialization
+from harness import free_ports
 from target_support import Json, Table, secret, started
 
 pytestmark = [
@@ -49,7 +49,7 @@ class Kafka:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.ports = dict(zip(("PLAIN", "SASL", "TLS", "CONTROLLER"), conformance.free_ports(4), strict=True))
+        self.ports = dict(zip(("PLAIN", "SASL", "TLS", "CONTROLLER"), free_ports(4), strict=True))
         authority = trustme.CA()
         ca, own, client = authority.cert_pem, authority.issue_cert("127.0.0.1"), authority.issue_cert("client.test")
         files = {"ca.crt": ca, "tls.crt": client.cert_chain_pems[0], "tls.key": client.private_key_pem}
@@ -176,7 +176,7 @@ def test_kafka_takes_each_mechanism_and_a_corrected_password(node: str, kafka: K
 @contextlib.contextmanager
 def emulator(folder: Path) -> Iterator[str]:
     (folder / "function.py").write_text(HANDLER)
-    port, runtime_port = conformance.free_ports(2)
+    port, runtime_port = free_ports(2)
     command = [os.environ["STATOR_LAMBDA_EMULATOR"], f"--runtime-interface-emulator-address=127.0.0.1:{port}"]
     command += [f"--runtime-api-address=127.0.0.1:{runtime_port}"]
     command += [os.environ["STATOR_LAMBDA_PYTHON"], "-m", "awslambdaric", "function.handler"]

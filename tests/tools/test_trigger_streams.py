@@ -16,6 +16,7 @@ from amazon import Amazon, amazon_before
 from amazon_stream import Shape, Stream
 from cli_support import dev_node, eventually
 from conftest import conformance
+from harness import free_ports
 from migrate_support import Endpoint, metrics
 from test_trigger import Case, stop
 from trigger_support import STREAM
@@ -80,7 +81,7 @@ def a_paused_worker_keeps_the_old_records_through_a_replay(case: Case) -> None:
 
 
 def running_workers_wait_for_the_next_stream(case: Case) -> None:
-    [ops] = conformance.free_ports(1)
+    [ops] = free_ports(1)
     workers = [case.start(f"--ops-listen=127.0.0.1:{ops}"), case.start()]
     case.put(1)
     case.set_stream({"StreamEnabled": False})
@@ -176,7 +177,7 @@ def the_state_of_the_last_release_is_bound_to_its_table(case: Case) -> None:
 
 def the_lag_is_unknown_in_a_closed_shard(case: Case) -> None:
     _, stream = at_amazon(case, Shape(partitions=1, history=[20, 10]))
-    stream.holds_closed_shards, [ops] = True, conformance.free_ports(1)
+    stream.holds_closed_shards, [ops] = True, free_ports(1)
     case.start(f"--ops-listen=127.0.0.1:{ops}", "--filter", '{"eventName": ["INSERT"]}')
     case.put(1)
     eventually(lambda: stream.closed()[0].calls > 20)
@@ -203,7 +204,7 @@ def a_large_stream_is_described_within_the_limit(case: Case) -> None:
 
 
 def a_worker_outlasts_an_expired_key_and_other_readers(case: Case) -> None:
-    (amazon, stream), [ops] = at_amazon(case, Shape()), conformance.free_ports(1)
+    (amazon, stream), [ops] = at_amazon(case, Shape()), free_ports(1)
     worker = case.start(f"--ops-listen=127.0.0.1:{ops}")
     eventually(lambda: amazon.calls["GetRecords"])
     amazon.is_key_expired = True

@@ -13,8 +13,9 @@ import duckdb
 import pytest
 from botocore.config import Config
 from cli_support import eventually
-from conftest import ROOT, conformance
+from conftest import ROOT
 from dateutil.parser import isoparse
+from harness import free_ports
 from target_support import Json, Table, secret, started
 
 pytestmark = pytest.mark.extended
@@ -77,7 +78,7 @@ def test_the_query_of_the_manual_rebuilds_the_table_from_files(node: str, tmp_pa
         table.delete(key)
     table.put("item 2", 60)
 
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     url = f"http://127.0.0.1:{port}"
     key = secret(tmp_path / "key", {"AWS_ACCESS_KEY_ID": "lake", "AWS_SECRET_ACCESS_KEY": "secret-of-the-lake"})
     (tmp_path / "objects").mkdir()

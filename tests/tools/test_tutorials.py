@@ -19,7 +19,7 @@ import manual
 import pytest
 from botocore.client import BaseClient
 from botocore.config import Config
-from conftest import conformance
+from harness import START_SECONDS, free_ports
 
 pytestmark = pytest.mark.extended
 
@@ -35,7 +35,7 @@ def network() -> str:
 @pytest.fixture
 def store(tmp_path: pathlib.Path) -> Iterator[BaseClient]:
     """An S3 server with the bucket and the key of the tutorial."""
-    (port,) = conformance.free_ports(1)
+    (port,) = free_ports(1)
     (tmp_path / "objects").mkdir()
     key = ["--access-key-id", STORE_KEY_ID, "--secret-access-key", STORE_SECRET]
     server = subprocess.Popen([os.environ["STATOR_S3_SERVER"], tmp_path / "objects", "--port", str(port), *key])
@@ -48,7 +48,7 @@ def store(tmp_path: pathlib.Path) -> Iterator[BaseClient]:
             aws_secret_access_key=STORE_SECRET,
             config=Config(s3={"addressing_style": "path"}),
         )
-        deadline = time.monotonic() + conformance.START_SECONDS
+        deadline = time.monotonic() + START_SECONDS
         while not listens(port):
             assert server.poll() is None and time.monotonic() < deadline, "the S3 server does not start"
             time.sleep(0.02)

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 from access_support import Caller, Json, allow, code, eventually, strings
-from cli_support import Stator, rows, running
-from conftest import conformance
+from cli_support import Stator, rows
 from figures_support import admin_of, api_of, ask, indexed_table, key, kill, query, restart, three_nodes
+from harness import DevNode
 
 pytestmark = pytest.mark.extended
 
@@ -81,10 +81,8 @@ def fsyncs(ops: int) -> list[str]:
 
 
 def test_usage_equals_consumed_capacity_and_outlives_the_process(tmp_path: pathlib.Path) -> None:
-    (port,) = conformance.free_ports(1)
-    dev, stator = Caller(f"http://127.0.0.1:{port}"), Stator("--endpoint", f"http://127.0.0.1:{port}")
-    flags = (f"--listen=127.0.0.1:{port}", "--table-size-seconds=1")
-    with running("STATOR_STORAGE_NODE", "dev", tmp_path / "node", *flags) as node:
+    with DevNode(tmp_path / "node", "--table-size-seconds=1").killed_at_exit() as node:
+        dev, stator = Caller(node.url), Stator("--endpoint", node.url)
         assert "no usage" in stator("usage").err
         name = indexed_table(dev)
         read, written = consume([dev], name)
@@ -95,8 +93,7 @@ def test_usage_equals_consumed_capacity_and_outlives_the_process(tmp_path: pathl
         plain = table["TableName"]
         dev.must("PutItem", TableName=table["TableArn"], Item=strings(pk="a", v="x" * 2044))
         node.stop()
-        again = conformance.Running(node.process.args, node.ops, tmp_path / "log")
-        try:
+        with node:
             assert (units(dev, name), units(dev, plain)) == ((read, written), (0, 2))
             eventually(lambda: stator.json("usage", plain)["days"][-1]["bytes"] == 2048)
             last = rows(stator("usage", plain).out)[-1]
@@ -106,17 +103,15 @@ def test_usage_equals_consumed_capacity_and_outlives_the_process(tmp_path: pathl
             ).days in (0, 1)
 
             def writes_nothing() -> bool:
-                before = fsyncs(again.ops)
+                before = fsyncs(node.ops)
                 units(dev, name)
-                return bool(before) and fsyncs(again.ops) == before
+                return bool(before) and fsyncs(node.ops) == before
 
             eventually(writes_nothing)
             dev.must("DeleteTable", TableName=plain)
             assert units(dev, plain) == (0, 2)
             assert "there is no table absent" in stator("usage", "absent", code=1).err
             assert ask(dev, "/v1/usage?days=101")[0] == 400
-        finally:
-            again.stop()
 
 
 def test_a_caller_sees_only_the_tables_that_it_may_describe(cluster: Any) -> None:

@@ -1,7 +1,6 @@
 """Workers that start before their databases."""
 
 import contextlib
-import os
 import pathlib
 import subprocess
 import urllib.error
@@ -11,30 +10,15 @@ from collections.abc import Iterator
 import pytest
 from cli_support import DEADLINE_SECONDS, Stator, eventually
 from conftest import conformance
+from harness import DevNode, free_ports
 from trigger_support import STREAM
 
 pytestmark = pytest.mark.extended
 
 
-class Node:
-    """A node that keeps its address and its data over a restart."""
-
-    def __init__(self, folder: pathlib.Path) -> None:
-        self.port, self.ops = conformance.free_ports(2)
-        self.folder, self.url = folder, f"http://127.0.0.1:{self.port}"
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        command = [os.environ["STATOR_STORAGE_NODE"], "dev", f"--data-dir={self.folder}"]
-        command += [f"--listen=127.0.0.1:{self.port}", f"--ops-listen=127.0.0.1:{self.ops}"]
-        node = conformance.Running(command, self.ops, self.folder.with_suffix(".log"))
-        try:
-            yield
-        finally:
-            node.stop()
-
+class Node(DevNode):
     def create_table(self) -> str:
-        with self.running():
+        with self:
             return conformance.create_table(conformance.make_client(self.url), StreamSpecification=STREAM)
 
 
@@ -63,7 +47,7 @@ class Worker:
 
 @contextlib.contextmanager
 def started(stator: Stator, log: pathlib.Path, *arguments: str) -> Iterator[Worker]:
-    (ops,) = conformance.free_ports(1)
+    (ops,) = free_ports(1)
     with log.open("w") as file, stator.started(*arguments, f"--ops-listen=127.0.0.1:{ops}", stderr=file) as process:
         yield Worker(process, ops, log)
 
@@ -81,7 +65,7 @@ def test_a_trigger_waits_for_its_database_and_other_commands_do_not(tmp_path: pa
         assert waiting in worker.log.read_text()
     with started(stator, tmp_path / "second.log", *run) as worker:
         worker.check(f"not ready: {waiting}")
-        with node.running():
+        with node:
             worker.wait_for("ready")
 
 
@@ -94,9 +78,9 @@ def test_a_migration_that_stays_waits_for_both_databases_until_it_is_done(tmp_pa
     with contextlib.ExitStack() as stack:
         with started(stator, log, *run) as worker:
             worker.check(f"not ready: waiting for the target: {target.url} does not answer")
-            stack.enter_context(target.running())
+            stack.enter_context(target)
             worker.wait_for(f"not ready: waiting for the source: {source.url} does not answer")
-            with source.running():
+            with source:
                 worker.wait_for("ready")
                 eventually(lambda: '"Done"' in stator("migrate", "status", "move", "-o", "json", code=None).out)
         with started(stator, log, *run) as worker:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from conftest import conformance
+from harness import free_ports
 from relay import HOST, Line
 from world import Machine, World, eventually, new_table, peers_of, world_in
 
@@ -167,7 +167,7 @@ def test_a_node_that_has_joined_moves_and_a_new_machine_replaces_it(world: World
 @pytest.mark.long
 def test_a_mistyped_address_cuts_no_node_off_and_is_named(world: World) -> None:
     nodes, table = grown(world)
-    typo = f"{HOST}:{conformance.free_ports(1)[0]}"
+    typo = f"{HOST}:{free_ports(1)[0]}"
     nodes[2].kill()
     nodes[2].start(peers_of(nodes), f"--address={typo}")
     eventually(lambda: f"does not answer at its new address {typo}" in (nodes[2].folder / "log").read_text())

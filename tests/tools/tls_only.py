@@ -3,7 +3,6 @@
 Tests import this plugin before pytest does, hence PYTEST_DONT_REWRITE.
 """
 
-import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -13,8 +12,9 @@ from typing import Any
 
 import pytest
 from access_support import ACCOUNT, Caller, Json, allow, policy, strings, unique
-from cli_support import Stator, running
+from cli_support import Stator
 from conftest import conformance
+from harness import Member, write_credentials
 
 
 @dataclass
@@ -67,13 +67,9 @@ def tls_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsNode]:
     machines = ["a=localhost", "b=127.0.0.2", "c=127.0.0.3"]
     subprocess.run([os.environ["STATOR_STORAGE_NODE"], "configure", "new", folder / "new", *machines], check=True)
     tls = next((folder / "new/nodes/a").rglob("tls.crt")).parent
-    key = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
-    (folder / "keys.json").write_text(json.dumps({"credentials": [key]}))
-    api, rpc, admin = conformance.free_ports(3)
-    flags = ["--node-name=a", f"--peers=a=127.0.0.1:{rpc}", "--insecure", f"--credentials-file={folder}/keys.json"]
-    flags += [f"--{name}-listen=127.0.0.1:{port}" for name, port in [("api", api), ("rpc", rpc), ("admin", admin)]]
-    with running("STATOR_STORAGE_NODE", "serve", folder / "node", *flags, f"--api-tls-dir={tls}", "--require-tls"):
-        yield TlsNode(api, admin, tls / "ca.crt")
+    write_credentials(folder, conformance.ACCESS_KEY, conformance.SECRET_KEY)
+    with Member(folder, "a", f"--api-tls-dir={tls}", "--require-tls").killed_at_exit() as node:
+        yield TlsNode(node.ports["api"], node.ports["admin"], tls / "ca.crt")
 
 
 @pytest.fixture(scope="module")

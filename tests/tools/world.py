@@ -6,16 +6,14 @@ import json
 import os
 import pathlib
 import shutil
-import subprocess
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
 import botocore.exceptions
 from cli_support import Stator
 from conftest import conformance
+from harness import Member, free_ports, member_ports, probe_readiness, write_credentials
 from relay import HOST, Line, Relays
 
 T = TypeVar("T")
@@ -56,8 +54,9 @@ class Machine:
     def __init__(self, world: "World", name: str, folder: pathlib.Path) -> None:
         self.world, self.name, self.folder = world, name, folder
         self.volume = folder / "volume"
-        self.api, self.rpc, self.admin, self.ops = conformance.free_ports(4)
-        self.process: subprocess.Popen[bytes] | None = None
+        self.ports = member_ports()
+        self.api, self.rpc, self.admin, self.ops = self.ports.values()
+        self.member: Member | None = None
         self.client = conformance.make_client(f"http://{HOST}:{self.api}", read_timeout=15)
         self.stator = Stator(
             f"--endpoint=http://{HOST}:{self.api}",
@@ -74,27 +73,25 @@ class Machine:
         set_clock(self.folder, ahead_seconds)
 
     def start(self, peers: dict[str, str], *flags: str, fakes_time: bool = False, program: str = "") -> None:
-        ports = {"api": self.api, "rpc": self.rpc, "admin": self.admin, "ops": self.ops}
-        command = [program or os.environ["STATOR_STORAGE_NODE"], "serve", "--insecure", "--groups=3", *flags]
-        command += [f"--node-name={self.name}", f"--rack={self.name}", f"--data-dir={self.volume}"]
-        command += [f"--credentials-file={self.world.folder / 'credentials.json'}"]
-        command += ["--peers=" + ",".join(f"{name}={address}" for name, address in peers.items())]
-        command += [f"--{port}-listen={HOST}:{number}" for port, number in ports.items()]
-        environment = os.environ | (faked_clock(self.folder) if fakes_time else {})
-        with open(self.folder / "log", "ab") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, env=environment)
+        self.member = Member(
+            self.world.folder,
+            self.name,
+            *("--groups=3", f"--rack={self.name}", *flags),
+            ports=self.ports,
+            peers=peers,
+            program=program,
+            data=self.volume,
+            log=self.folder / "log",
+            appends=True,
+            env=os.environ | (faked_clock(self.folder) if fakes_time else {}),
+        ).spawn()
 
     def kill(self) -> None:
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
+        if self.member is not None:
+            self.member.kill()
 
     def is_ready(self) -> bool:
-        try:
-            with urllib.request.urlopen(f"http://{HOST}:{self.ops}/readyz", timeout=5):
-                return True
-        except urllib.error.HTTPError:
-            return False
+        return probe_readiness(self.ops)
 
     def status(self) -> Any:
         """The status of the cluster; `{}` if the node does not answer."""
@@ -126,8 +123,7 @@ class World:
         self.folder = folder
         self.machines: list[Machine] = []
         self.relays = Relays()
-        key = {"accessKeyId": conformance.ACCESS_KEY, "secretAccessKey": conformance.SECRET_KEY, "principal": "root"}
-        (folder / "credentials.json").write_text(json.dumps({"credentials": [key]}))
+        write_credentials(folder, conformance.ACCESS_KEY, conformance.SECRET_KEY)
 
     def machine(self, name: str, copy_of: Machine | None = None) -> Machine:
         machine = Machine(self, name, self.folder / f"{len(self.machines)}-{name}")
@@ -145,7 +141,7 @@ class World:
         for caller, its_peers in zip(nodes, peers, strict=True):
             for other in nodes:
                 if other is not caller and (caller in of or other in of):
-                    (port,) = conformance.free_ports(1)
+                    (port,) = free_ports(1)
                     self.relays.add(port, other.rpc, line)
                     its_peers[other.name] = f"{HOST}:{port}"
         return peers

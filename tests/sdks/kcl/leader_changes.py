@@ -10,7 +10,6 @@ import itertools
 import os
 import pathlib
 import re
-import signal
 import subprocess
 import sys
 import tempfile
@@ -49,12 +48,9 @@ def run(command, cluster):
     for number in itertools.cycle([1, 2]):
         if ends_within(program, SECONDS_BETWEEN_KILLS):
             break
-        node = cluster.nodes[number].process
-        node.send_signal(signal.SIGKILL)
-        node.wait()
+        cluster.nodes[number].kill()
         kills += 1
-        cluster.nodes[number] = cluster.start(number)
-        cluster.nodes[number].wait_until_ready()
+        cluster.nodes[number].start()
     changes = leader_changes(cluster.nodes[0]) - settled
     print(f"{kills} nodes killed, {changes} new leaders")
     return program.returncode or int(changes == 0)
