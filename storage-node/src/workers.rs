@@ -1,4 +1,4 @@
-//! The node's runtime, which uses one worker while one is enough (ADR 0083).
+//! The node's runtime, which uses one worker while one is enough (ADR 0084).
 //!
 //! tokio wakes a parked worker whenever a task wakes two others. Under light load that worker finds nothing to do, and costs a third of
 //! a write's system calls. So an idle worker goes into the *reserve*: it blocks inside a task, where tokio does not try to wake it.
