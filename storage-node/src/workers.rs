@@ -36,7 +36,7 @@ pub struct Workers {
 struct Timing {
     /// A worker that polls for this long without a park releases the reserve.
     busy_max: Duration,
-    /// The reserve releases itself after this time without a park or an unpark, if a worker is awake. That covers one long poll.
+    /// If a worker is awake, and none parks or unparks for this long, the reserve is released. This detects a task that blocks its worker.
     watch: Duration,
     /// After a release for load, no worker goes into the reserve for this long.
     pause: Duration,

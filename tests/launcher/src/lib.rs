@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 
-/// The kernel gives higher ports to outgoing connections. One of those could take the port of a stopped node.
+/// Below the ephemeral range, where an outgoing connection could take the port of a stopped node.
 const PORTS: Range<u16> = 10_000..30_000;
 
 /// Returns the address of `port` on 127.0.0.1.
