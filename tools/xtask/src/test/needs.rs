@@ -33,6 +33,7 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
         Tools => tools::check(),
         Setup | Kind | Kubernetes => vec![kind()],
         LocalKubernetes => vec![root(), kind(), setup::check(&[kubernetes::SOCAT])],
+        SystemCalls => vec![root(), setup::check(&[setup::PERF])],
         KubernetesSoak => vec![root(), kind()],
         Shipped => {
             let filters = setup::check(&[kubernetes::FILTERS]);

@@ -51,6 +51,8 @@ pub(super) enum Phase {
     Seeds,
     /// Long: the storage engine takes writes at full speed for a minute, without a stall.
     Engine,
+    /// Long: a lone write stays within its budget of system calls and context switches.
+    SystemCalls,
     /// Long: the tests with processes, for longer and with more faults.
     Endurance,
     /// Long: from each release to this version, back, and forward again.
@@ -118,6 +120,7 @@ impl Phase {
             Self::RustSdk => sdks::rust().map(drop),
             Self::Seeds => long::seeds(),
             Self::Engine => long::engine(),
+            Self::SystemCalls => long::system_calls(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),
             Self::Soaks => long::soaks(),
