@@ -151,7 +151,7 @@ impl From<UpstreamError> for ApiError {
         match error {
             UpstreamError::NotSent => ApiError::unavailable("The store cannot be reached."),
             // 500 leaves open whether a write has happened, and that is what DynamoDB answers then.
-            UpstreamError::Lost => ApiError::internal("The store did not answer in time."),
+            UpstreamError::Lost => ApiError::internal("The store did not answer."),
             UpstreamError::Busy => throttled(),
             UpstreamError::NoMemory => stator_front::throttled(Exhausted),
         }

@@ -79,7 +79,7 @@ impl Proxy {
                     if !cluster.settle(None, &changes).await {
                         debug!("a write's outcome is unknown, and not all nodes could invalidate its items");
                     }
-                    Ok(ApiError::internal("The primary did not answer in time.").into())
+                    Ok(ApiError::internal("The primary did not answer.").into())
                 }
                 Err(why) => Err(why),
             }
