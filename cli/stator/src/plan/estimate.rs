@@ -10,7 +10,7 @@ use crate::output::size;
 
 /// The rates at 32 connections in docs/internals/benchmarks.md, "Three nodes", rounded down. A test compares them.
 const MEASURED: Measured =
-    Measured { processors: 2.0, writes: 3_700.0, eventual_reads: 25_000.0, strong_reads: 16_000.0 };
+    Measured { processors: 2.0, writes: 2_900.0, eventual_reads: 18_000.0, strong_reads: 16_000.0 };
 /// At the peak, nodes are this busy.
 const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
@@ -244,12 +244,12 @@ mod tests {
 
     #[test]
     fn the_load_or_the_data_decides_on_the_nodes() {
-        assert_eq!(nodes("--item-size 1KB --writes 3700").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 3701"), (6, "the load"));
-        assert_eq!(nodes("--item-size 1KB --writes 3701 --node-processors 4").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 2100 --indexes 1").0, 6);
-        assert_eq!(nodes("--item-size 1KB --reads 24k").0, 3);
-        assert_eq!(nodes("--item-size 1KB --reads 24k --consistent").0, 6);
+        assert_eq!(nodes("--item-size 1KB --writes 2900").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 2901"), (6, "the load"));
+        assert_eq!(nodes("--item-size 1KB --writes 2901 --node-processors 4").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 1500 --indexes 1").0, 6);
+        assert_eq!(nodes("--item-size 1KB --reads 17k").0, 3);
+        assert_eq!(nodes("--item-size 1KB --reads 17k --consistent").0, 6);
         assert_eq!(nodes("--item-size 1KB --items 1G"), (6, "the size of the data"));
     }
 
