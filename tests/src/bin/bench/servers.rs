@@ -25,6 +25,7 @@ pub(crate) const CACHED: &str = "a cache in front of one node";
 pub(crate) const REDIS: &str = "Redis";
 
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
+const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Endpoint {
     pub(crate) label: String,
@@ -107,6 +108,22 @@ impl Servers {
         let cached = servers.proxy(CACHED, &single).await?;
         servers.endpoints.extend([dev, single, three, cached]);
         Ok(servers)
+    }
+
+    /// Ends all servers with SIGTERM. A node that is instrumented for profile-guided optimisation writes its counts only then.
+    pub(crate) async fn stop(self) -> Result<()> {
+        let children = self.children.into_inner();
+        let mut children = children.map_err(|_poisoned| anyhow::anyhow!("a panic elsewhere"))?;
+        children.iter().try_for_each(|child| child.signal("TERM"))?;
+        let all_end = async {
+            for child in &mut children {
+                while child.ended()?.is_none() {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            }
+            Ok(())
+        };
+        tokio::time::timeout(STOP_LIMIT, all_end).await.context("a server does not end")?
     }
 
     /// One node that verifies signatures, and nothing beside it.

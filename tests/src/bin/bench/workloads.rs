@@ -26,6 +26,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             let figures = measure(&nodes, settings(workload, clients), options).await?;
             println!("| {} | {clients} | {figures} |", workload.name());
         }
+        servers.stop().await?;
     }
     Ok(())
 }
