@@ -20,13 +20,13 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 300
     # Debian 12 has an older glibc than the runner, so the programs run on more systems.
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - run: cargo xtask package --only archive,deb,images,sbom
+      - run: cargo xtask package --pgo --only archive,deb,images,sbom
       - uses: actions/upload-artifact@v7
         with: {name: "packages-${{ matrix.runner }}", path: target/packages}
 

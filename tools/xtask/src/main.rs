@@ -24,6 +24,7 @@ mod named_tests;
 mod nextest;
 mod package;
 mod pair;
+mod pgo;
 mod process;
 mod program_build;
 mod promotions;
@@ -63,6 +64,8 @@ enum Command {
     Images(images::Options),
     /// Make what people install: an archive, a Debian package, the chart, plain YAML, the images and an SBOM.
     Package(package::Options),
+    /// Build storage-node with profile-guided optimisation, trained on the application workloads.
+    Pgo(pgo::Options),
     /// Publish the packages of all platforms: images and chart in a registry, and a release on GitHub.
     Publish(package::publish::Options),
     /// Run a kind cluster with three workers in three zones, with or without Docker (`cargo xtask local-kubernetes help`).
@@ -99,6 +102,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::T(options) => named_tests::run(&options),
         Command::Images(options) => images::run(&options),
         Command::Package(options) => package::run(&options),
+        Command::Pgo(options) => pgo::run(&options),
         Command::Publish(options) => package::publish::run(&options),
         Command::LocalKubernetes(options) => local_kubernetes::run(&options),
         Command::Bench(options) => bench::run(&options),

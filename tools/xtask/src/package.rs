@@ -21,7 +21,7 @@ use clap::{Args, ValueEnum};
 
 use crate::process::{self, on_path, profile_folder, target_directory};
 use crate::program_build::{build, build_command};
-use crate::{images, setup};
+use crate::{images, pgo, setup};
 
 use files::Scratch;
 use platform::Platform;
@@ -52,6 +52,9 @@ pub(crate) struct Options {
     /// Use the programs, and the tools that pack them, as they were last built.
     #[arg(long)]
     no_build: bool,
+    /// Build storage-node with profile-guided optimisation, as `cargo xtask pgo` does. This builds it two more times.
+    #[arg(long, conflicts_with_all = ["target", "programs", "no_build", "try_install"])]
+    pgo: bool,
     /// Make no packages. Install the last commit with `cargo install --git` instead, and serve boto3 with it. The build and the
     /// programs stay in DIR (default: target/try-install).
     #[arg(long, value_name = "DIR", num_args = 0..=1, conflicts_with_all = ["target", "out", "only", "programs", "no_build"])]
@@ -101,6 +104,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 impl<'a> Job<'a> {
     fn new(options: &'a Options) -> Result<Self> {
+        ensure!(!options.pgo || options.profile != "dev", "--pgo needs an optimised profile");
         let platform = Platform::new(options.target.as_deref())?;
         let mut parts = options.only.clone();
         // An image holds the libraries of this machine.
@@ -165,6 +169,12 @@ impl<'a> Job<'a> {
             let mut command = build_command(&self.options.profile, &names);
             command.args(self.options.target.iter().map(|target| format!("--target={target}")));
             process::run(&mut command)?;
+        }
+        if self.options.pgo {
+            let (optimised, usual) =
+                (pgo::build(&self.options.profile)?, self.built().join("storage-node"));
+            // A copy would write through cargo's hard link, into its cache.
+            fs::rename(optimised, usual).context("cannot replace the storage node")?;
         }
         // These run on this machine and are not shipped, so the quick profile will do.
         let mut tools = vec![MANUALS];
