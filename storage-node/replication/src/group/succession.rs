@@ -54,6 +54,8 @@ impl GroupHandle {
     /// Starts a pre-vote, unless this node leads or is still bound by its promise to a leader.
     pub(super) async fn stand(&self) -> Result<(), Fatal<Types>> {
         let Inner { raft, lease, progress, log, .. } = &*self.inner;
+        // Raft logs an error for each message that it gets after it has stopped.
+        raft.metrics().borrow_watched().running_state.clone()?;
         let keeps_leader = || lease.promise.keeps_leader(progress.leader_heard(), Instant::now());
         if keeps_leader() || self.leading_term().is_some() {
             return Ok(());

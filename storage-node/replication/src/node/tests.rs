@@ -113,6 +113,29 @@ async fn a_change_of_leadership_before_the_first_poll_is_not_missed() {
     assert!(changed.now_or_never().is_some());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_group_logs_no_error_when_its_election_is_due() {
+    let directory = tempfile::tempdir().unwrap();
+    let owner = TaskOwner::new("test");
+    let engine = Arc::new(MemoryEngine::new());
+    let replication =
+        start_replication(directory.path(), engine, ReplicationMetrics::default(), &owner).await;
+    let group = replication.group(GROUP).unwrap();
+    replication.shutdown().await;
+    let errors = directory.path().join("errors");
+    let log = tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR);
+    let log = log.with_writer(std::fs::File::create(&errors).unwrap()).finish();
+    let _guard = tracing::subscriber::set_default(log);
+    // The node does not stand while its promise to the last leader holds.
+    let is_refused = async {
+        while group.elect().await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), is_refused).await.unwrap();
+    assert_eq!(std::fs::read_to_string(errors).unwrap(), "");
+}
+
 fn command(group: &GroupHandle, request: u128, term: u64) -> LogCommand {
     LogCommand {
         request_id: RequestId(request),
