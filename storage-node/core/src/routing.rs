@@ -2,7 +2,7 @@
 //!
 //! Every node is a router. A request that was surely not executed is repeated after a short pause. One with a lost reply or
 //! an unknown outcome is repeated under the same request id: the group remembers the id, so a repeated `ADD` counts once.
-//! All attempts share one deadline. At the deadline the caller learns that the outcome is unknown.
+//! All attempts share one deadline. At the deadline the caller of a write learns that the outcome is unknown.
 //!
 //! `locate` finds tables and partitions in the catalog, `barrier` makes sure that the catalog is the newest.
 
@@ -37,6 +37,7 @@ const BACK_OFF_FIRST: Duration = Duration::from_millis(5);
 const BACK_OFF_MAX: Duration = Duration::from_millis(100);
 
 const UNKNOWN: &str = "The request timed out and its outcome is unknown";
+const UNANSWERED_READ: &str = "The read timed out without an answer from the partition";
 
 /// Why a request has no result.
 #[derive(Debug)]
@@ -84,6 +85,11 @@ pub trait Routed: Sync {
     /// Whether any replica may answer.
     fn any_replica(&self) -> bool {
         false
+    }
+
+    /// Whether the request changes nothing, so that an attempt without an answer leaves no doubt about the data.
+    fn is_read(&self) -> bool {
+        self.any_replica()
     }
 
     /// The tables whose data keys the replica needs to answer.
@@ -168,7 +174,7 @@ impl Cluster {
             match refusal {
                 Refusal::Api { status, body } => {
                     let error = ApiError::from_json_body(status, &body);
-                    return Err(after_attempts(error, *unknown && !routed.any_replica()).into());
+                    return Err(after_attempts(error, *unknown && !routed.is_read()).into());
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
                 Refusal::Unknown => *unknown = true,
@@ -242,9 +248,10 @@ impl Cluster {
         let cause = missing
             .map(|missing| missing.to_string())
             .or_else(|| self.replication.is_gate_closed().then(|| OUTDATED.to_owned()));
+        let unanswered = if routed.is_read() { UNANSWERED_READ } else { UNKNOWN };
         ApiError::internal(match (unknown, cause) {
-            (true, None) => UNKNOWN.to_owned(),
-            (true, Some(cause)) => format!("{UNKNOWN}; {cause}"),
+            (true, None) => unanswered.to_owned(),
+            (true, Some(cause)) => format!("{unanswered}; {cause}"),
             (false, None) if is_reached => BUSY.to_owned(),
             (false, None) => NO_LEADER.to_owned(),
             (false, Some(cause)) => format!("The request was not executed, because {cause}"),

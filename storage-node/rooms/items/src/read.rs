@@ -324,6 +324,10 @@ impl Routed for RoutedRead<'_> {
         !self.consistent
     }
 
+    fn is_read(&self) -> bool {
+        true
+    }
+
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<Vec<Option<Bytes>>, Refusal> {
         self.items.read_here(self.group, self.consistent, &self.keys, deadline).await
     }

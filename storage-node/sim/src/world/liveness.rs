@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::{join, join_all};
 use stator_admin_api::{Action, NodeCause};
 use stator_kit::testing::assert_caught;
 use stator_replication::planted::{self, Bug};
@@ -163,6 +164,25 @@ fn a_far_node_lets_the_near_ones_lead() {
         let far = world.node(NAMES[2]);
         assert!(far.cluster.groups.all().values().all(|local| !local.replica.leads()));
         world.serves(&NAMES).await.unwrap();
+        world.nodes.stop().await;
+    });
+}
+
+#[test]
+fn only_a_write_without_an_answer_has_an_unknown_outcome() {
+    simulate(async {
+        let world = World::begin(1).await;
+        let node = world.node(NAMES[0]);
+        let mut keys = Vec::new();
+        for _ in 0..10 {
+            keys.push(world.put(&node, 1).await.unwrap());
+        }
+        world.set_networks(Network { drops_incoming_answers: true, ..Network::default() });
+        let reads = join_all(keys.iter().map(|key| world.has(&node, key)));
+        let (reads, writes) = join(reads, join_all(keys.iter().map(|_| world.put(&node, 1)))).await;
+        let (reads, writes) = (format!("{reads:?}"), format!("{writes:?}"));
+        assert!(writes.contains("its outcome is unknown"), "{writes}");
+        assert!(reads.contains("The read timed out") && !reads.contains("unknown"), "{reads}");
         world.nodes.stop().await;
     });
 }

@@ -106,6 +106,10 @@ impl Routed for RoutedPage<'_> {
         !self.query.consistent
     }
 
+    fn is_read(&self) -> bool {
+        true
+    }
+
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<PageOutcome, Refusal> {
         let (query, fetch) = (self.query, self.source.fetch());
         self.items
