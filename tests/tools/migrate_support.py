@@ -163,6 +163,17 @@ class Worker:
             eventually(lambda: self.process.poll() is not None or words in self.log.read_text(), WORKER_SECONDS)
         assert words in self.log.read_text(), self.log.read_text()
 
+    def wait_while_it_progresses(self, other: subprocess.Popen[str]) -> None:
+        """Waits until `other` has ended. Fails if the worker reports nothing new for `WORKER_SECONDS`."""
+        while other.poll() is None:
+            self._wait_for_a_new_report(other)
+
+    def _wait_for_a_new_report(self, other: subprocess.Popen[str]) -> None:
+        known = set(self.log.read_text().splitlines())
+        eventually(
+            lambda: other.poll() is not None or not known.issuperset(self.log.read_text().splitlines()), WORKER_SECONDS
+        )
+
     def ends_with(self, code: int) -> None:
         assert self.process.wait(WORKER_SECONDS) == code, self.log.read_text()
 

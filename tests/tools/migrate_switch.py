@@ -149,7 +149,7 @@ def failed_scans_leave_the_full_comparison(world: World) -> None:
 def too_many_changed_keys_are_dropped_for_a_full_comparison(world: World) -> None:
     migration, _ = world.filled(view=None, items=1)
     keys = 17_500
-    with ready(migration, lambda: None, "--read-units=25"):
+    with ready(migration, lambda: None, "--read-units=25") as (_, worker):
         # 35 MB of keys.
         for first in range(0, keys, 25):
             puts = [{"PutRequest": {"Item": {"id": {"S": f"{n:02000}"}}}} for n in range(first, first + 25)]
@@ -159,7 +159,10 @@ def too_many_changed_keys_are_dropped_for_a_full_comparison(world: World) -> Non
         )
         # The batch that the replay has open stays until the end.
         eventually(lambda: sum(entry.startswith("changed/") for entry in migration.entries()) <= 1)
-        said = migration.stator("finish", migration.name, "--read-units=100000", timeout=WORKER_SECONDS).err
+        with migration.stator.started("finish", migration.name, "--read-units=100000") as finish:
+            worker.wait_while_it_progresses(finish)
+            said = finish.communicate()[1]
+    assert finish.returncode == 0, said
     assert f"{keys + 1} items compared, 0 repaired (full comparison, because too many" in said
 
 
