@@ -84,14 +84,30 @@ fn tables(number: usize, fields: &Value) -> String {
     json!({"apiVersion": "v1", "kind": "List", "items": Vec::from_iter(items)}).to_string()
 }
 
-/// Waits until so many Tables of the namespace have this condition.
+/// Waits until so many Tables of the namespace have this condition. Fails when their number stops growing.
 fn await_tables(namespace: &str, condition: &str, number: usize) {
     let path = format!(r#"{{.items[*].status.conditions[?(@.type=="{condition}")].status}}"#);
-    wait_for(condition, LIMIT * 5, || {
-        std::thread::sleep(Duration::from_secs(5));
-        let all = run(kubectl(&["get", "tables", "--namespace", namespace])
-            .arg(format!("--output=jsonpath={path}")));
-        (all.matches("True").count() >= number).then_some(())
+    let mut reached = 0;
+    while reached < number {
+        reached = wait_for(&format!("more than {reached} {condition} Tables"), LIMIT * 5, || {
+            // A list of a thousand Tables takes seconds of processor time from the cluster.
+            std::thread::sleep(Duration::from_secs(15));
+            let all = run(kubectl(&["get", "tables", "--namespace", namespace])
+                .arg(format!("--output=jsonpath={path}")));
+            Some(all.matches("True").count()).filter(|count| *count > reached)
+        });
+    }
+}
+
+/// Deletes the tables that [`tables`] has declared. A finalizer would cost each of them three more reconciles.
+fn delete_retained_tables(number: usize) {
+    let service = endpoints::service("dynamodb", 8000);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::new(&service.url, Some(key()));
+        for at in 0..number {
+            // After a failure of the test, some tables do not exist.
+            drop(client.call("DeleteTable", &json!({"TableName": format!("many-{at}")})).await);
+        }
     });
 }
 
@@ -129,20 +145,17 @@ fn a_thousand_tables_at_rest_cause_less_than_one_call_a_second() {
     let _resync = default_resync();
     // In the installation's own cluster, because each further cluster adds its own calls.
     let mut list: Value = serde_json::from_str(&tables(1_000, &json!({}))).unwrap();
-    for table in list["items"].as_array_mut().unwrap() {
-        table["metadata"]["labels"] = json!({"many": "true"});
-        table["metadata"]["annotations"] = json!({"services.k8s.aws/deletion-policy": "delete"});
+    for (at, table) in list["items"].as_array_mut().unwrap().iter_mut().enumerate() {
+        table["metadata"]["labels"] = json!({"many": (at / 100).to_string()});
     }
     let _delete = Undo::new(|| {
-        // `kubectl delete` would make three calls for each Table, at five a second.
-        let many =
-            format!("/apis/stator.dev/v1alpha1/namespaces/{NAMESPACE}/tables?labelSelector=many");
-        run(Command::new("kubectl").args(["delete", "--raw", &many]));
-        wait_for("the Tables to be gone", LIMIT * 5, || {
-            std::thread::sleep(Duration::from_secs(5));
-            let left = run(&mut kubectl(&["get", "tables", "--selector=many", "--output=name"]));
-            left.trim().is_empty().then_some(())
-        });
+        // `kubectl delete` would make three calls for each Table, at five a second. One call for all would time out.
+        let many = format!("/apis/stator.dev/v1alpha1/namespaces/{NAMESPACE}/tables?labelSelector");
+        for hundred in 0..10 {
+            let path = format!("{many}=many%3D{hundred}");
+            run(Command::new("kubectl").args(["delete", "--raw", &path]));
+        }
+        delete_retained_tables(1_000);
     });
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), list.to_string()).unwrap();
