@@ -163,16 +163,16 @@ class Worker:
             eventually(lambda: self.process.poll() is not None or words in self.log.read_text(), WORKER_SECONDS)
         assert words in self.log.read_text(), self.log.read_text()
 
-    def wait_while_it_progresses(self, other: subprocess.Popen[str]) -> None:
-        """Waits until `other` has ended. Fails if the worker reports nothing new for `WORKER_SECONDS`."""
-        while other.poll() is None:
-            self._wait_for_a_new_report(other)
+    def wait_while_it_compares(self, finish: subprocess.Popen[str]) -> None:
+        """Waits until `finish` has ended. Fails if the comparison does not advance for `WORKER_SECONDS`."""
 
-    def _wait_for_a_new_report(self, other: subprocess.Popen[str]) -> None:
-        known = set(self.log.read_text().splitlines())
-        eventually(
-            lambda: other.poll() is not None or not known.issuperset(self.log.read_text().splitlines()), WORKER_SECONDS
-        )
+        def reports() -> set[str]:
+            return {line for line in self.log.read_text().splitlines() if line.startswith("Comparing:")}
+
+        known = reports()
+        while finish.poll() is None:
+            eventually(lambda: finish.poll() is not None or reports() - known, WORKER_SECONDS)
+            known.update(reports())
 
     def ends_with(self, code: int) -> None:
         assert self.process.wait(WORKER_SECONDS) == code, self.log.read_text()

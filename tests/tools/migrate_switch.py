@@ -160,7 +160,7 @@ def too_many_changed_keys_are_dropped_for_a_full_comparison(world: World) -> Non
         # The batch that the replay has open stays until the end.
         eventually(lambda: sum(entry.startswith("changed/") for entry in migration.entries()) <= 1)
         with migration.stator.started("finish", migration.name, "--read-units=100000") as finish:
-            worker.wait_while_it_progresses(finish)
+            worker.wait_while_it_compares(finish)
             said = finish.communicate()[1]
     assert finish.returncode == 0, said
     assert f"{keys + 1} items compared, 0 repaired (full comparison, because too many" in said
