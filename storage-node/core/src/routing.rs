@@ -87,7 +87,7 @@ pub trait Routed: Sync {
         false
     }
 
-    /// Whether the request changes nothing, so that an attempt without an answer leaves no doubt about the data.
+    /// Whether a timeout is reported as that of a read. Otherwise the error says that the outcome is unknown.
     fn is_read(&self) -> bool {
         self.any_replica()
     }

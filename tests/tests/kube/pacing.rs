@@ -99,7 +99,7 @@ fn await_tables(namespace: &str, condition: &str, number: usize) {
     }
 }
 
-/// Deletes the tables that [`tables`] has declared. A finalizer would cost each of them three more reconciles.
+/// Deletes the tables of [`tables`] through the DynamoDB API. The operator retains them when their objects are deleted.
 fn delete_retained_tables(number: usize) {
     let service = endpoints::service("dynamodb", 8000);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
