@@ -244,6 +244,7 @@ async fn nothing_is_lost_while_the_operator_replaces_adds_drains_and_updates_nod
     let balancer = Balancer::new(Vec::new(), 1).with_boto3(boto3);
     let pods =
         Pods { machine, key, racks, next_rack: FOUNDERS, image: None, kills: BTreeMap::new() };
+    (0..FOUNDERS).for_each(|node| pods.await_name(node));
     match Box::pin(reliability::run(pods, balancer, &plan)).await {
         Ok(figures) => eprintln!("{figures}\nall checks have passed"),
         Err(error) => panic!("with --seed {}: {error:#}", plan.seed),
