@@ -102,13 +102,17 @@ fn await_tables(namespace: &str, condition: &str, number: usize) {
 /// Deletes the tables of [`tables`] through the DynamoDB API. The operator retains them when their objects are deleted.
 fn delete_retained_tables(number: usize) {
     let service = endpoints::service("dynamodb", 8000);
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = Client::new(&service.url, Some(key()));
-        for at in 0..number {
-            // After a failure of the test, some tables do not exist.
-            drop(client.call("DeleteTable", &json!({"TableName": format!("many-{at}")})).await);
-        }
-    });
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client = Client::new(&service.url, Some(key()));
+    let is_gone = |at: usize| {
+        let table = json!({"TableName": format!("many-{at}")});
+        let answer = runtime.block_on(client.call("DeleteTable", &table));
+        matches!(answer, Answer::Refused { code, .. } if code == "ResourceNotFoundException")
+    };
+    // The first round starts all deletions, so that they run side by side.
+    for at in Vec::from_iter((0..number).filter(|at| !is_gone(*at))) {
+        wait_for(&format!("the deletion of many-{at}"), LIMIT, || is_gone(at).then_some(()));
+    }
 }
 
 /// Gives the operator's calls two flow schemas, so that the API server counts those for Leases and the others.
