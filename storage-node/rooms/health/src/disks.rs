@@ -93,11 +93,14 @@ impl Health {
         // A leader of release 0.4 would never remove the voter.
         let is_one_release =
             reports.iter().all(|(_, report)| report.node.version == env!("CARGO_PKG_VERSION"));
+        let led = reports.iter().flat_map(|(_, report)| &report.voters);
+        let joining = led.filter(|(_, voters)| !voters.contains(&me)).map(|(group, _)| *group);
         Look {
             disk,
             engine_bytes: self.cluster.engine.size_bytes().unwrap_or(0),
             current_bytes: reports.iter().filter_map(scaled).max().filter(|_| is_one_release),
             paused,
+            joining: joining.collect(),
         }
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct Look {
     pub(super) current_bytes: Option<u64>,
     /// The paused replicas that the node could give up.
     pub(super) paused: Vec<GroupId>,
+    /// The groups whose leaders report that they have not yet made the node a voter.
+    pub(super) joining: Vec<GroupId>,
 }
 
 impl Look {
@@ -49,12 +51,14 @@ impl Stranded {
             self.0 = None;
             return None;
         }
-        let Look { disk: DiskStatus { free_bytes, .. }, paused, .. } = look;
+        let Look { disk: DiskStatus { free_bytes, .. }, paused, joining, .. } = look;
         self.0.take_if(|stall| {
             stall.paused != paused || free_bytes >= stall.free_bytes + PROGRESS_BYTES
         });
         let stall = self.0.get_or_insert(Stall { since: now, free_bytes, paused });
-        stall.paused.first().copied().filter(|_| now >= stall.since + STALLED_AFTER)
+        // Placement leaves a group alone until its new voter has caught up, and that needs disk space.
+        let removable = stall.paused.iter().find(|group| !joining.contains(group));
+        removable.copied().filter(|_| now >= stall.since + STALLED_AFTER)
     }
 }
 
@@ -64,6 +68,13 @@ mod tests {
 
     /// Returns the group that the node gives up at each look. A look has its second, the free and the current MiB, and the paused groups.
     fn given_up(looks: &[(u64, u64, u64, &[u32])]) -> Vec<Option<u32>> {
+        given_up_while_joining(&[], looks)
+    }
+
+    fn given_up_while_joining(
+        joining: &[u32],
+        looks: &[(u64, u64, u64, &[u32])],
+    ) -> Vec<Option<u32>> {
         let (mut stranded, start) = (Stranded::default(), Instant::now());
         let look = |(second, free, current, paused): &(u64, u64, u64, &[u32])| {
             let (free_bytes, reserved_bytes) = (free << 20, 100 << 20);
@@ -72,6 +83,7 @@ mod tests {
                 engine_bytes: 650 << 20,
                 current_bytes: Some(current << 20),
                 paused: paused.iter().copied().map(GroupId).collect(),
+                joining: joining.iter().copied().map(GroupId).collect(),
             };
             stranded.look(look, start + Duration::from_secs(*second)).map(|group| group.0)
         };
@@ -91,5 +103,12 @@ mod tests {
         assert_eq!(given_up(&freeing), [None, None, None, Some(1)]);
         let next = [(0, 50, 0, &[1, 2][..]), (30, 50, 0, &[2]), (60, 50, 0, &[2])];
         assert_eq!(given_up(&next), [None, None, Some(2)]);
+    }
+
+    #[test]
+    fn a_replica_that_still_waits_for_its_snapshot_is_passed_over() {
+        let looks = [(0, 50, 0, &[1, 2][..]), (30, 50, 0, &[1, 2])];
+        assert_eq!(given_up_while_joining(&[1], &looks), [None, Some(2)]);
+        assert_eq!(given_up_while_joining(&[1, 2], &looks), [None, None]);
     }
 }
