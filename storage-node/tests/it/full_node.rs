@@ -181,7 +181,10 @@ async fn a_node_that_is_full_of_deleted_items_gives_its_replicas_up_and_gets_the
     .await;
     // Each further replica waits for its turn, and the first ones may be empty.
     for _ in 0..6 {
-        let before = rig.status().await["nodes"][2]["replicas"].take();
+        let mut status = rig.status().await;
+        // A failure shows this.
+        eprintln!("{status}");
+        let before = status["nodes"][2]["replicas"].take();
         eventually("freeing space", || async {
             let third = rig.status().await["nodes"][2].take();
             third["replicas"] != before || third["disk"]["isShort"] == false

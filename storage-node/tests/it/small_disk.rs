@@ -103,12 +103,12 @@ impl Drop for SmallDisk {
 pub(crate) fn item(number: usize, size: usize) -> Value {
     // Text that no compression makes much smaller.
     let mut state = number as u64 + 1;
-    let text: String = (0..size)
-        .map(|_| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            char::from(b'0' + (state >> 58) as u8)
-        })
-        .collect();
+    let mut text = vec![0; size];
+    for byte in &mut text {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        *byte = b'0' + (state >> 58) as u8;
+    }
+    let text = String::from_utf8(text).unwrap();
     json!({"pk": {"S": number.to_string()}, "text": {"S": text}})
 }
 
