@@ -182,7 +182,7 @@ async fn a_node_that_is_full_of_deleted_items_gives_its_replicas_up_and_gets_the
     // Each further replica waits for its turn, and the first ones may be empty.
     for _ in 0..6 {
         let mut status = rig.status().await;
-        // A failure shows this.
+        // The test runner prints this if the wait below times out.
         eprintln!("{status}");
         let before = status["nodes"][2]["replicas"].take();
         eventually("freeing space", || async {

@@ -303,7 +303,7 @@ impl Client {
     }
 
     async fn target(&self, port: u16, target: String, body: &Value) -> Option<(StatusCode, Value)> {
-        // `serde_json::to_vec` is generic, so it would be compiled here without optimisation, and take longer than the node.
+        // `serde_json::to_vec` is generic, so this crate would compile it without optimisation. That is slow for large items.
         let body = Bytes::from(body.to_string());
         let (status, body) = self.post(port, target, body).await?;
         Some((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))

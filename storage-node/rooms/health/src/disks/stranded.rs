@@ -21,7 +21,7 @@ pub(super) struct Look {
     pub(super) current_bytes: Option<u64>,
     /// The paused replicas that the node could give up.
     pub(super) paused: Vec<GroupId>,
-    /// The groups whose leaders report that they have not yet made the node a voter.
+    /// The groups in which the node is not a voter, as their leaders report. A paused replica of such a group is still joining.
     pub(super) joining: Vec<GroupId>,
 }
 
