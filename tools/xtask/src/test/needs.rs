@@ -34,6 +34,7 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
         Setup | Kind | Kubernetes => vec![kind()],
         LocalKubernetes => vec![root(), kind(), setup::check(&[kubernetes::SOCAT])],
         SystemCalls => vec![root(), setup::check(&[setup::PERF])],
+        FullNode => vec![user_namespaces()],
         KubernetesSoak => vec![root(), kind()],
         Shipped => {
             let filters = setup::check(&[kubernetes::FILTERS]);

@@ -53,6 +53,8 @@ pub(super) enum Phase {
     Engine,
     /// Long: a lone write stays within its budget of system calls and context switches.
     SystemCalls,
+    /// Long: one node of three has a full disk, and recovers.
+    FullNode,
     /// Long: the tests with processes, for longer and with more faults.
     Endurance,
     /// Long: from each release to this version, back, and forward again.
@@ -121,6 +123,7 @@ impl Phase {
             Self::Seeds => long::seeds(),
             Self::Engine => long::engine(),
             Self::SystemCalls => long::system_calls(),
+            Self::FullNode => long::full_node(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),
             Self::Soaks => long::soaks(),

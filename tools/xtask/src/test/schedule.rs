@@ -30,7 +30,7 @@ const DEFAULT: Plan = &[&[&[Rust], &[Clusters, Clients], &[Conformance]]];
 /// `Kind` and `RustExtended` share a lane: each keeps two cores busy at times, and together they make requests time out.
 const EXTENDED: Plan =
     &[&[&[Kind, RustExtended], &[Tools], &[Lint, ConformanceCluster, DaxClients]]];
-/// `Engine` needs the disk, and `SystemCalls` and `KubernetesSoak` need both cores, so they run beside a phase that only waits.
+/// `Engine` needs the disk, and the other phases of its lane need both cores, so they run beside a phase that only waits.
 /// A low priority does not yield to pods, because they have control groups of their own.
 ///
 /// `Sdks` and `Soaks` share a lane, because they install the same clients. `Endurance` and `Remainder` share one, because both have
@@ -39,7 +39,7 @@ const EXTENDED: Plan =
 /// `Shipped` and `LocalKubernetes` have a stage of their own, for their clusters. `Demo` runs alone:
 /// its build fills both cores, and at a low priority its programs would time out.
 const LONG: Plan = &[
-    &[&[Engine, SystemCalls, Kubernetes, KubernetesSoak], &[IncrementalExports]],
+    &[&[Engine, SystemCalls, FullNode, Kubernetes, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
