@@ -143,6 +143,14 @@ def test_an_export_is_quoted_for_its_reader(
     assert drained(api, table) == [item]
 
 
+def test_an_export_through_the_cache_has_every_acknowledged_write(cache: str, table: str) -> None:
+    cached = Stator("--endpoint", cache)
+    assert cached("export", table, "--eventual").err == "0 items exported\n"
+    cached("put", table, "pk=a")
+    assert cached("export", table, "--eventual").err == "0 items exported\n", "the cache has the pages of the scan"
+    assert cached("export", table).err == "1 item exported\n"
+
+
 def test_the_reason_for_an_unreadable_file_is_printed_once(stator: Stator, table: str, tmp_path: Path) -> None:
     for name, content in [("cut.csv.gz", gzip.compress(b"pk\na\n")[:-4]), ("keyless.csv", b"a,b\n"), ("f", b"pk\n")]:
         (tmp_path / name).write_bytes(content)

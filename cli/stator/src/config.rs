@@ -279,14 +279,18 @@ pub struct ExportOptions {
     /// Number of segments to scan in parallel.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub segments: u16,
-    /// Use strongly consistent reads, which cost twice as much capacity.
+    /// Use strongly consistent reads, as by default.
     #[arg(long)]
     pub consistent: bool,
+    /// Use eventually consistent reads, which cost half the capacity. The file can then lack earlier writes, through a cache those of
+    /// the last minutes.
+    #[arg(long, conflicts_with = "consistent")]
+    pub eventual: bool,
     /// Use at most this share of the table's read capacity. Default: no limit.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     pub capacity_percent: Option<u8>,
     /// Read a finished full export instead of a table: s3://BUCKET/PREFIX/AWSDynamoDB/EXPORT_ID, or a local copy of that folder.
-    #[arg(long, value_name = "URL", conflicts_with_all = ["name", "table", "consistent", "capacity_percent"])]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["name", "table", "consistent", "eventual", "capacity_percent"])]
     pub from: Option<String>,
     /// The types of Parquet columns: string, integer, decimal:SCALE, double, boolean, binary or json. The others are inferred.
     #[arg(long, value_name = "NAME=TYPE", value_delimiter = ',', value_parser = parquet_type)]

@@ -22,7 +22,7 @@ pub(super) async fn read(
         )?),
         None => None,
     };
-    let (total, is_consistent, pacer) = (options.segments, options.consistent, pacer.as_ref());
+    let (total, is_consistent, pacer) = (options.segments, !options.eventual, pacer.as_ref());
     let read_segment = async |number| {
         let mut scan = Scan::new(Segment { table, number, total, is_consistent, pacer }, None);
         while let Some(page) = scan.next(client).await? {
