@@ -1,8 +1,8 @@
 # One image per program, built with Docker 23 or newer. `cargo xtask images --profile release` builds the same images without Docker.
-#   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.5.0 .
-#   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.5.0 .
-#   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.5.0 .
-#   docker build -f docker/Dockerfile --target dev          -t local/stator-dev:0.5.0 .
+#   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.6.0 .
+#   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.6.0 .
+#   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.6.0 .
+#   docker build -f docker/Dockerfile --target dev          -t local/stator-dev:0.6.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .

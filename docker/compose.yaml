@@ -1,7 +1,7 @@
 # One node for local development, at http://localhost:8000. Other services of this file reach it at http://stator:8000.
 services:
   stator:
-    image: local/stator-dev:0.5.0
+    image: local/stator-dev:0.6.0
     pull_policy: never
     # More flags of `storage-node dev`.
     command: [--shared-db]

@@ -15,8 +15,8 @@ use crate::test_build;
 /// The programs that are upgraded.
 const REPLACED: [&str; 2] = ["storage-node", "dax-proxy"];
 
-/// The commit of each release, oldest first: 0.1 to 0.4.
-pub(crate) const RELEASES: [&str; 4] = ["008d308", "f6d6e16", "ec83053", "f1daaff"];
+/// The commit of each release, oldest first: 0.1 to 0.5.
+pub(crate) const RELEASES: [&str; 5] = ["008d308", "f6d6e16", "ec83053", "f1daaff", "6c1eaeed"];
 
 /// Features that 0.2 gives to crates on which most others depend. If 0.1 has them too, cargo compiles those others once for both.
 const FEATURES_OF_THE_NEXT_RELEASE: &str = r#"
