@@ -343,13 +343,20 @@ impl GroupHandle {
                 .is_some_and(|Leadership { term }| !self.inner.lease.is_given_up(term))
     }
 
-    /// The outcome of a request that took effect, if the group still remembers it. A large outcome is empty after some seconds.
+    /// The outcome of a request that took effect, if the group still remembers it. A large outcome is empty once it has left the memory.
     /// Conclusive only on a leader, under the latch of the request's item.
     #[must_use]
     pub fn remembered(&self, request: RequestId) -> Option<Bytes> {
-        let place = self.inner.progress.remembered().place(request)?;
+        let stored = self.remembered_in_row(request)?;
+        Some(self.inner.outcomes.resolve(self.inner.group, request, stored))
+    }
+
+    /// As [`Self::remembered`], but a large outcome is always empty.
+    #[must_use]
+    pub fn remembered_in_row(&self, request: RequestId) -> Option<Bytes> {
+        let place = self.inner.progress.remembered().find(request)?;
         match outcome_at(&*self.inner.engine, self.inner.group, place, request) {
-            Ok(stored) => Some(self.inner.outcomes.resolve(self.inner.group, request, stored?)),
+            Ok(stored) => stored,
             Err(error) => {
                 // The request would be evaluated again, and its condition could fail because of its own effect.
                 self.inner.has_forgotten.store(true, Ordering::Release);
@@ -358,6 +365,24 @@ impl GroupHandle {
                 None
             }
         }
+    }
+
+    /// Returns the next requests that took effect within two minutes and that `is_wanted` selects,
+    /// from the log index `from` on. It returns about `count_max` at most.
+    pub fn recent_requests(
+        &self,
+        from: u64,
+        count_max: usize,
+        is_wanted: impl Fn(RequestId) -> bool,
+    ) -> crate::RecentRequests {
+        let applied = self.inner.progress.position().map_or(0, |applied| applied.log_index);
+        self.inner.progress.remembered().recent(from, applied, count_max, is_wanted)
+    }
+
+    /// Whether the group is idle, and needs an entry with the present time to forget old requests.
+    #[must_use]
+    pub fn awaits_time(&self) -> bool {
+        self.inner.progress.remembered().awaits_time()
     }
 
     /// A time after every time applied or issued in this group, and not before the wall clock.

@@ -62,6 +62,7 @@ pub use self::metrics::ReplicationMetrics;
 pub use self::node::{InitializeError, Replication, StartError};
 pub use self::runtime::seed_randomness_of_this_thread;
 pub use self::state::digest::{Piece, PieceStart, Sight};
+pub use self::state::request_index::RecentRequests;
 pub use self::ticker::Ticker;
 
 use bytes::Bytes;

@@ -28,8 +28,8 @@ pub(crate) struct Resources {
     pub(crate) writer: EngineWriter,
     pub(crate) checkpoint: Arc<Checkpoint>,
     pub(crate) outcomes: Arc<RecentOutcomes>,
-    /// Held by the one group that sheds its old outcomes.
-    pub(crate) shedding: Arc<tokio::sync::Mutex<()>>,
+    /// Held by the one group that deletes the rows of forgotten requests.
+    pub(crate) sweeping: Arc<tokio::sync::Mutex<()>>,
     pub(crate) snapshot_turns: Arc<Turns>,
     pub(crate) data: Arc<dyn GroupData>,
     /// Holds the log, and the snapshots that the node receives.
@@ -76,7 +76,7 @@ impl Resources {
             prober: Arc::new(prober),
             levels: Arc::default(),
             outcomes: Arc::default(),
-            shedding: Arc::default(),
+            sweeping: Arc::default(),
             snapshot_turns: Arc::default(),
             writer: EngineWriter::start(engine.clone(), execution, &owner),
             checkpoint: Arc::new(Checkpoint::new(engine.clone(), metrics.clone())),

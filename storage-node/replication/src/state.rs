@@ -9,5 +9,6 @@ pub(crate) mod outcomes;
 pub(crate) mod presence;
 pub(crate) mod progress;
 pub(crate) mod remembered;
+pub(crate) mod request_index;
 pub(crate) mod rows;
-pub(crate) mod shedding;
+pub(crate) mod sweep;

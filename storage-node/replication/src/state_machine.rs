@@ -35,9 +35,9 @@ use crate::state::checkpoint::Checkpoint;
 use crate::state::counters::Counters;
 use crate::state::index_snapshots::Meetings;
 use crate::state::progress::Progress;
-use crate::state::remembered::{Remembered, RememberedRequests, outcome_at};
+use crate::state::remembered::{self, Remembered, copy_to_overflow, outcome_at};
 use crate::state::rows::{AppliedState, Installing};
-use crate::state::shedding;
+use crate::state::sweep;
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
@@ -120,9 +120,7 @@ impl StateMachine {
         };
         installer.resume().await?;
         let state = load(&*resources.engine, group, &progress).map_err(io::Error::other)?;
-        if state.applied.is_some() {
-            shedding::start(resources, group, progress.clone());
-        }
+        sweep::start(resources, group, Arc::downgrade(&progress));
         let (resources, writer) = (resources.clone(), progress.writer());
         Ok(Self {
             group,
@@ -174,19 +172,26 @@ impl StateMachine {
         assert_eq!(position.log_index, next, "entries of group {} out of order", self.group);
         self.state.applied = Some(position);
         staged.entries += 1;
-        match payload {
-            EntryPayload::Blank => Ok(Vec::new()),
+        let replaced = self.progress.remembered().replaced_by(position.log_index);
+        if let Some(replaced) = replaced {
+            copy_to_overflow(&*self.resources.engine, self.group, replaced, &mut staged.batch)
+                .map_err(io::Error::other)?;
+        }
+        let replies = match payload {
+            EntryPayload::Blank => Vec::new(),
             EntryPayload::Membership(membership) => {
                 self.state.members_at = Some(position);
                 self.state.members = from_membership(&membership);
-                Ok(Vec::new())
+                Vec::new()
             }
             EntryPayload::Normal(command) => {
                 staged.size_bytes += command.0.len();
                 let commands = LogCommand::decode_entry(&command.0).map_err(io::Error::other)?;
-                self.stage_commands(staged, position, commands)
+                self.stage_commands(staged, position, commands)?
             }
-        }
+        };
+        self.progress.remembered().advance(position.log_index + 1, self.state.hlc);
+        Ok(replies)
     }
 
     /// Decides the commands of one entry, each by itself. One row remembers all that take effect.
@@ -196,7 +201,6 @@ impl StateMachine {
         LogPosition { term, log_index }: LogPosition,
         commands: Vec<LogCommand>,
     ) -> io::Result<Vec<Reply>> {
-        self.progress.remembered().forget(log_index, self.state.hlc);
         staged.commands += commands.len();
         staged.batch.reserve(commands.len() + 3);
         let mut row =
@@ -237,7 +241,8 @@ impl StateMachine {
                 Remembered::key(self.group, log_index),
                 row.encode(),
             );
-            self.progress.remembered().add(&row);
+            let ids = row.requests.iter().map(|(id, _)| *id);
+            self.progress.remembered().add(log_index, row.hlc, ids);
             staged.remembered.push(row);
         }
         Ok(replies)
@@ -250,7 +255,7 @@ impl StateMachine {
         own: &Remembered,
         request: RequestId,
     ) -> io::Result<Option<Bytes>> {
-        let Some(place) = self.progress.remembered().place(request) else {
+        let Some(place) = self.progress.remembered().find_replicated(request) else {
             return Ok(own.outcome(request));
         };
         let earlier = match staged.remembered.iter().find(|row| row.log_index == place) {
@@ -273,6 +278,7 @@ impl StateMachine {
         let ring = self.progress.ring.lock().await;
         self.resources.writer.write(batch).await.map_err(io::Error::other)?;
         drop(ring);
+        self.progress.remembered().written();
         self.meetings.written(self.applied_index().unwrap_or_default(), &*self.resources.engine);
         self.resources.metrics.applied_entries.inc_by(entries as u64);
         self.resources.metrics.applied_commands.inc_by(commands as u64);
@@ -429,7 +435,8 @@ fn load(
 ) -> Result<AppliedState, EngineError> {
     let state = AppliedState::read(&*engine.snapshot(), group)?.unwrap_or_default();
     let applied = state.applied.map_or(0, |applied| applied.log_index);
-    *progress.remembered() = RememberedRequests::load(engine, group, applied, state.hlc)?;
+    let index = remembered::load(engine, group, applied, state.hlc)?;
+    *progress.remembered() = index;
     progress.set(&state);
     Ok(state)
 }
@@ -445,14 +452,13 @@ struct Install {
 
 impl Install {
     async fn run(self, mark: &Installing) -> io::Result<AppliedState> {
-        // Waits for a running step of the shedding. Its next step sees the install, and ends the pass.
+        // Waits for a running step of the sweep. Its next step sees the install, and ends the sweep.
         drop(self.progress.ring.lock().await);
         self.installer.install(mark).await?;
         let Installer { engine, group, .. } = &self.installer;
         let state = load(&**engine, *group, &self.progress).map_err(io::Error::other)?;
         self.progress.set_installing(false);
         self.resources.metrics.snapshots_installed.inc();
-        shedding::start(&self.resources, *group, self.progress.clone());
         Ok(state)
     }
 }

@@ -1,15 +1,16 @@
 //! Keeps large outcomes of requests in memory instead of in the engine (ADR 0064).
 //!
-//! An outcome can have a whole item, and a row of [`super::remembered`] stays for 131,072 entries. But only a retry within the
-//! request's deadline reads it. So the row gets the request's id with an empty outcome, which the layer above reports as unknown.
+//! An outcome can have a whole item, and only a retry reads it. So the row of [`super::remembered`]
+//! gets the request's id with an empty outcome. The layer above then knows that the request took
+//! effect, but not what it returned.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::request_index::RECENT_FOR;
 use crate::ids::{GroupId, RequestId};
 
 /// The largest outcome in a row. It covers consumed capacity with a few small attributes.
@@ -17,8 +18,6 @@ const STORED_BYTES_MAX: usize = 128;
 /// The memory for the large outcomes of all groups of a node. Each counts as [`OVERHEAD_BYTES`] more.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 const OVERHEAD_BYTES: usize = 2 * size_of::<Recent>();
-/// Three times the deadline of a request.
-pub(super) const KEPT_FOR: Duration = Duration::from_secs(15);
 
 /// Whether an outcome stays out of its row. In the meta group, an empty outcome is a valid answer, so that group stores all.
 pub(super) fn is_large(group: GroupId, outcome: &[u8]) -> bool {
@@ -85,7 +84,7 @@ impl RecentOutcomes {
             while queue
                 .outcomes
                 .front()
-                .is_some_and(|oldest| oldest.applied_at.elapsed() > KEPT_FOR)
+                .is_some_and(|oldest| oldest.applied_at.elapsed() > RECENT_FOR)
             {
                 *size_bytes -= queue.pop();
             }
@@ -121,7 +120,7 @@ mod tests {
         outcomes.expire();
         assert!(has(1, 0) && has(2, 99) && !has(1, 99));
         assert_eq!((0..100).filter(|id| has(2, *id)).count(), MEMORY_BYTES_MAX / large.len() - 1);
-        tokio::time::advance(KEPT_FOR * 2).await;
+        tokio::time::advance(RECENT_FOR * 2).await;
         outcomes.expire();
         assert!(!has(1, 0) && outcomes.0.lock().size_bytes == 0);
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::remembered::RememberedRequests;
+use super::request_index::RequestIndex;
 use super::rows::AppliedState;
 use crate::entry::LogPosition;
 
@@ -31,8 +31,8 @@ pub(crate) struct Progress {
     /// Whether this node has applied everything that it may have shown to readers before its start.
     caught_up: AtomicBool,
     /// The requests that took effect lately. The state machine and those who evaluate lock it for moments.
-    remembered: Mutex<RememberedRequests>,
-    /// Held while rows of remembered requests are written, so that [`super::shedding`] never replaces a newer row.
+    remembered: Mutex<RequestIndex>,
+    /// Held while rows of remembered requests are written, so that [`super::sweep`] never replaces a newer row.
     pub(crate) ring: Arc<tokio::sync::Mutex<()>>,
     /// The number of records appended under each prefix since the last [`Self::take_appended`].
     appended: Mutex<BTreeMap<Bytes, u64>>,
@@ -154,7 +154,7 @@ impl Progress {
         self.applied.send_replace(state.applied.map_or(0, |applied| applied.log_index));
     }
 
-    pub(crate) fn remembered(&self) -> MutexGuard<'_, RememberedRequests> {
+    pub(crate) fn remembered(&self) -> MutexGuard<'_, RequestIndex> {
         self.remembered.lock()
     }
 

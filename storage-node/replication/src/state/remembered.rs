@@ -1,37 +1,26 @@
-//! The requests that took effect in a group lately, so that a repeated request takes effect once.
+//! The rows of the requests that took effect in a group lately, so that a retry takes no effect.
 //!
-//! Their rows in the engine form a ring: the entry at log index `i` has the place `i` modulo [`REMEMBERED_MAX`]. So
-//! nothing is ever deleted, and rows that are written one after another lie beside each other. Memory holds only the place of
-//! each request. Nearly every question is about a request that is not remembered, and such a question costs no read.
+//! The rows form a ring: the entry at log index `i` has the place `i` modulo [`RING_ENTRIES`]. So
+//! rows that are written one after another lie beside each other. A busy group goes round the ring
+//! while it still remembers a row. It then copies that row to an *overflow* key, which has the
+//! whole log index.
 //!
-//! The log alone decides what is remembered at a log index (invariant 4), and neither this node's clock nor its restarts.
+//! [`super::request_index`] finds the row of a request, and decides how long it is remembered.
+//! [`super::sweep`] deletes the rows afterwards.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
-use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use stator_engine::{Direction, Engine, EngineError, Keyspace, WriteBatch};
-use stator_kit::collections::SeededHashMap;
 use stator_types::Hlc;
 
-use super::rows::{corrupt, remembered_key, remembered_range};
+use super::request_index::{RequestIndex, may_follow_remembered};
+use super::rows::{corrupt, overflow_key, remembered_key, remembered_range};
 use crate::ids::{GroupId, RequestId};
 
-/// How long a request is remembered, by the times in the log. Clients and routers give up within seconds. Minutes cover a
-/// router that was suspended and woke up.
-const REMEMBERED_FOR: Duration = Duration::from_secs(600);
-
-/// The most log entries for which a request is remembered: five seconds at 26,000 entries a second in one group. An entry with
-/// several commands needs only one place, so the ring covers no less time when entries are shared.
-const REMEMBERED_MAX: u32 = 131_072;
-
-/// Beyond [`REMEMBERED_MAX`] requests, memory holds only those of this time: three times the deadline of a request.
-const REMEMBERED_FOR_IF_MANY: Duration = Duration::from_secs(15);
-
-/// How far the times of entries may run against the order of the log: a transaction commits with an earlier time than the
-/// writes that its group has logged since.
-const OUT_OF_ORDER_MAX: Duration = Duration::from_secs(60);
+/// The number of places in the ring. An entry with several commands needs only one.
+pub(super) const RING_ENTRIES: u32 = 131_072;
 
 /// The versions of a row with one request, and of one with several, which needs format level 4.
 const ONE: u8 = 2;
@@ -100,89 +89,51 @@ impl Remembered {
     }
 }
 
-/// The places of all remembered requests.
-#[derive(Debug, Default)]
-pub(crate) struct RememberedRequests {
-    /// Log indexes by [`short`] ids. Of two requests with one short id, this finds the later. Rows have the whole id.
-    places: SeededHashMap<u64, u64>,
-    /// Log index, short id and time of each, oldest first.
-    order: VecDeque<(u64, u64, Hlc)>,
+/// Reads what a group remembers after the entry `applied`, when its latest time is `now`.
+///
+/// It begins with the newest row and ends where rows are too old, so a start does not depend on how
+/// full the ring is.
+///
+/// # Errors
+/// [`EngineError`] when the engine cannot be read or written, or a row is damaged.
+pub(crate) fn load(
+    engine: &dyn Engine,
+    group: GroupId,
+    applied: u64,
+    now: Hlc,
+) -> Result<RequestIndex, EngineError> {
+    remove_rows_of_0_1(engine, group)?;
+    let newest = place(applied);
+    let ring = rows_backward(engine, group, 0..newest + 1)
+        .chain(rows_backward(engine, group, newest + 1..RING_ENTRIES))
+        .map(|row| (row, applied.saturating_sub(u64::from(RING_ENTRIES) - 1)));
+    let overflow = overflow_backward(engine, group).map(|row| (row, 0));
+    let mut entries = BTreeMap::new();
+    let mut later = 0;
+    for (row, lowest_index) in ring.chain(overflow) {
+        let row = Remembered::decode(&row?).ok_or_else(|| corrupt("remembered", group))?;
+        if row.log_index < lowest_index {
+            // The later entry with this place was no command.
+            continue;
+        }
+        if !may_follow_remembered(row.hlc, later, now) {
+            break;
+        }
+        later += row.requests.len();
+        let ids: Vec<RequestId> = row.requests.iter().map(|(id, _)| *id).collect();
+        entries.insert(row.log_index, (row.hlc, ids));
+    }
+    let oldest = entries.keys().next().map_or(applied + 1, |log_index| *log_index);
+    let mut index = RequestIndex::starting_at(oldest);
+    for (log_index, (hlc, ids)) in entries {
+        index.add(log_index, hlc, ids);
+    }
+    index.advance(applied + 1, now);
+    index.written();
+    Ok(index)
 }
 
-impl RememberedRequests {
-    /// Reads what a group remembers after the entry `applied`, when its latest time is `now`. It begins with the newest row and
-    /// ends where rows are too old, so a start does not depend on how full the ring is.
-    ///
-    /// # Errors
-    /// [`EngineError`] when the engine cannot be read or written, or a row is damaged.
-    pub(crate) fn load(
-        engine: &dyn Engine,
-        group: GroupId,
-        applied: u64,
-        now: Hlc,
-    ) -> Result<Self, EngineError> {
-        remove_rows_of_0_1(engine, group)?;
-        let newest = place(applied);
-        let rows = rows_backward(engine, group, 0..newest + 1).chain(rows_backward(
-            engine,
-            group,
-            newest + 1..REMEMBERED_MAX,
-        ));
-        let mut requests = Self::default();
-        for row in rows {
-            let row = Remembered::decode(&row?).ok_or_else(|| corrupt("remembered", group))?;
-            if row.log_index + u64::from(REMEMBERED_MAX) <= applied {
-                // The later entry with this place was no command.
-                continue;
-            }
-            let kept_for = millis(kept_for(requests.order.len()) + OUT_OF_ORDER_MAX);
-            if row.hlc.millis().saturating_add(kept_for) < now.millis() {
-                break;
-            }
-            for (request, _) in row.requests.iter().rev() {
-                requests.places.entry(short(*request)).or_insert(row.log_index);
-                requests.order.push_front((row.log_index, short(*request), row.hlc));
-            }
-        }
-        requests.forget(applied, now);
-        Ok(requests)
-    }
-
-    /// Forgets the requests that are too old for a command at `log_index`, in a group whose latest time is `now`. It begins
-    /// with the oldest and stops at the first that stays.
-    pub(crate) fn forget(&mut self, log_index: u64, now: Hlc) {
-        while let Some((oldest, short, hlc)) = self.order.front().copied() {
-            let kept_for = millis(kept_for(self.order.len() - 1));
-            let replaced = oldest + u64::from(REMEMBERED_MAX) <= log_index;
-            if !replaced && hlc.millis().saturating_add(kept_for) >= now.millis() {
-                break;
-            }
-            self.order.pop_front();
-            if self.places.get(&short) == Some(&oldest) {
-                self.places.remove(&short);
-            }
-        }
-    }
-
-    pub(crate) fn add(&mut self, row: &Remembered) {
-        for short in row.requests.iter().map(|(request, _)| short(*request)) {
-            self.places.insert(short, row.log_index);
-            self.order.push_back((row.log_index, short, row.hlc));
-        }
-    }
-
-    /// The log index of the command that may belong to `request`. The row there says whether it does.
-    pub(crate) fn place(&self, request: RequestId) -> Option<u64> {
-        self.places.get(&short(request)).copied()
-    }
-}
-
-/// Returns how long a request is remembered. `later` is the number of newer requests in memory.
-fn kept_for(later: usize) -> Duration {
-    if later < REMEMBERED_MAX as usize { REMEMBERED_FOR } else { REMEMBERED_FOR_IF_MANY }
-}
-
-/// The outcome of `request`, if the entry at `log_index` has it.
+/// Returns the outcome of `request`, if the entry at `log_index` has it.
 ///
 /// # Errors
 /// [`EngineError`] when the engine cannot be read or the row is damaged.
@@ -192,11 +143,66 @@ pub(crate) fn outcome_at(
     log_index: u64,
     request: RequestId,
 ) -> Result<Option<Bytes>, EngineError> {
-    let Some(row) = engine.get(Keyspace::System, &Remembered::key(group, log_index))? else {
+    // In this order, because the row may move to its overflow key between the two reads.
+    let row = match read(engine, group, &Remembered::key(group, log_index), log_index)? {
+        Some(row) => Some(row),
+        None => read(engine, group, &overflow_key(group, log_index), log_index)?,
+    };
+    Ok(row.and_then(|row| row.outcome(request)))
+}
+
+/// Adds to `batch` a copy of the row of the entry at `log_index`, under its overflow key.
+///
+/// # Errors
+/// As [`outcome_at`].
+pub(crate) fn copy_to_overflow(
+    engine: &dyn Engine,
+    group: GroupId,
+    log_index: u64,
+    batch: &mut WriteBatch,
+) -> Result<(), EngineError> {
+    if let Some(row) = read(engine, group, &Remembered::key(group, log_index), log_index)? {
+        batch.put(Keyspace::System, overflow_key(group, log_index), row.encode());
+    }
+    Ok(())
+}
+
+/// Returns the ranges of keys that have the rows of these log entries. They may have others too.
+pub(super) fn key_ranges(group: GroupId, entries: Range<u64>) -> [Range<Bytes>; 2] {
+    let ring = u64::from(RING_ENTRIES);
+    let places = match entries.start / ring == entries.end / ring {
+        true => place(entries.start)..place(entries.end),
+        false => 0..RING_ENTRIES,
+    };
+    [
+        remembered_key(group, places.start)..remembered_key(group, places.end),
+        overflow_key(group, entries.start)..overflow_key(group, entries.end),
+    ]
+}
+
+/// Returns the row under `key`, if it is that of the entry at `log_index`.
+fn read(
+    engine: &dyn Engine,
+    group: GroupId,
+    key: &[u8],
+    log_index: u64,
+) -> Result<Option<Remembered>, EngineError> {
+    let Some(row) = engine.get(Keyspace::System, key)? else {
         return Ok(None);
     };
     let row = Remembered::decode(&row).ok_or_else(|| corrupt("remembered", group))?;
-    Ok(row.outcome(request).filter(|_| row.log_index == log_index))
+    Ok(Some(row).filter(|row| row.log_index == log_index))
+}
+
+/// Returns the values of the overflow rows, the newest first.
+fn overflow_backward(
+    engine: &dyn Engine,
+    group: GroupId,
+) -> impl Iterator<Item = Result<Bytes, EngineError>> {
+    let first = overflow_key(group, 0);
+    let last = overflow_key(group, u64::MAX);
+    let (first, last) = (Bound::Included(&*first), Bound::Included(&*last));
+    engine.scan(Keyspace::System, first, last, Direction::Backward).map(|row| Ok(row?.1))
 }
 
 /// The values of the rows with these places, the last one first.
@@ -214,8 +220,9 @@ fn rows_backward(
 
 /// Removes the rows of version 0.1. So a request that is repeated across the upgrade from that version may take effect twice.
 fn remove_rows_of_0_1(engine: &dyn Engine, group: GroupId) -> Result<(), EngineError> {
-    let (first, end) = remembered_range(group);
-    let behind_the_ring = remembered_key(group, REMEMBERED_MAX);
+    let (first, _) = remembered_range(group);
+    let end = overflow_key(group, 0);
+    let behind_the_ring = remembered_key(group, RING_ENTRIES);
     let (ring, end) = (Bound::Included(&*behind_the_ring), Bound::Excluded(&*end));
     // Their keys are random or begin with a time, so nearly all of them lie behind the ring.
     if engine.scan(Keyspace::System, ring, end, Direction::Forward).next().is_none() {
@@ -238,16 +245,7 @@ fn is_older(key: &[u8]) -> bool {
 
 /// The place in the ring of the command at `log_index`.
 fn place(log_index: u64) -> u32 {
-    u32::try_from(log_index % u64::from(REMEMBERED_MAX)).unwrap_or_default()
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Half of an id, which is random.
-fn short(request: RequestId) -> u64 {
-    u64::try_from(request.0 & u128::from(u64::MAX)).unwrap_or_default()
+    u32::try_from(log_index % u64::from(RING_ENTRIES)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -278,8 +276,8 @@ mod tests {
     }
 
     /// What is remembered of `request`, as a leader asks.
-    fn find(engine: &MemoryEngine, requests: &RememberedRequests, request: u128) -> Option<Bytes> {
-        let place = requests.place(RequestId(request))?;
+    fn find(engine: &MemoryEngine, requests: &RequestIndex, request: u128) -> Option<Bytes> {
+        let place = requests.find(RequestId(request))?;
         outcome_at(engine, GROUP, place, RequestId(request)).unwrap()
     }
 
@@ -287,55 +285,67 @@ mod tests {
     fn a_request_is_found_with_its_outcome_also_after_a_restart() {
         let engine = MemoryEngine::new();
         write(&engine, &[row(5, 50, 1), row(4, 40, 1)]);
-        let requests = RememberedRequests::load(&engine, GROUP, 5, Hlc(1 << 16)).unwrap();
+        let requests = load(&engine, GROUP, 5, Hlc(1 << 16)).unwrap();
         assert_eq!(find(&engine, &requests, 50), row(5, 50, 1).outcome(RequestId(50)));
         assert_eq!(find(&engine, &requests, 60), None);
         // Another request with the same half of its id is not taken for it.
         assert_eq!(find(&engine, &requests, 50 + (1 << 64)), None);
     }
 
+    /// Applies a row as the state machine does.
+    fn apply(engine: &MemoryEngine, index: &mut RequestIndex, row: &Remembered) {
+        let mut batch = WriteBatch::new();
+        if let Some(replaced) = index.replaced_by(row.log_index) {
+            copy_to_overflow(engine, GROUP, replaced, &mut batch).unwrap();
+        }
+        batch.put(Keyspace::System, Remembered::key(GROUP, row.log_index), row.encode());
+        engine.write(batch).unwrap();
+        index.add(row.log_index, row.hlc, row.requests.iter().map(|(id, _)| *id));
+        index.advance(row.log_index + 1, row.hlc);
+        index.written();
+    }
+
     #[test]
-    fn a_later_entry_takes_the_place_and_time_does_the_rest() {
-        let ring = u64::from(REMEMBERED_MAX);
+    fn a_row_that_loses_its_place_within_two_minutes_is_still_found_also_after_a_restart() {
+        let ring = u64::from(RING_ENTRIES);
         let engine = MemoryEngine::new();
-        write(&engine, &[row(1, 10, 0), row(2, 20, 0), row(3, 30, 500_000)]);
-        let now = Hlc(500_000 << 16);
-        let mut requests = RememberedRequests::load(&engine, GROUP, 3, now).unwrap();
-        // Entry 1 + ring may hold no command and leave the row of 1 behind: it is forgotten all the same.
-        requests.forget(1 + ring, Hlc(0));
-        assert_eq!(requests.place(RequestId(10)), None);
-        assert_eq!(requests.place(RequestId(20)), Some(2));
-        write(&engine, &[row(2 + ring, 21, 0)]);
-        assert_eq!(find(&engine, &requests, 20), None);
-        requests.forget(4, Hlc(600_001 << 16));
-        assert_eq!(requests.place(RequestId(20)), None);
-        assert_eq!(requests.place(RequestId(30)), Some(3));
+        let mut running = RequestIndex::starting_at(0);
+        let rows = [row(1, 10, 0), row(2, 20, 200_000), row(3, 30, 300_000)];
+        for row in rows.iter().chain(&[row(1 + ring, 11, 300_000), row(2 + ring, 21, 300_000)]) {
+            apply(&engine, &mut running, row);
+        }
+        let started = load(&engine, GROUP, 2 + ring, Hlc(300_000 << 16)).unwrap();
+        for index in [running, started] {
+            let found = [10, 20, 30, 21].map(|id| find(&engine, &index, id).is_some());
+            assert_eq!(found, [false, true, true, true]);
+            // A replica of release 0.5 has forgotten the request, and would apply it again.
+            assert_eq!(index.find_replicated(RequestId(20)), None);
+        }
     }
 
     /// A start that read the whole ring took longer with every write until the ring was full.
     #[test]
     fn a_start_remembers_as_much_as_a_node_that_went_on() {
-        let ring = u64::from(REMEMBERED_MAX);
+        let ring = u64::from(RING_ENTRIES);
         let minute = |at: u64| at * 60_000;
         for first in [5, ring - 3, ring - 1, ring, 3 * ring - 2] {
             let engine = MemoryEngine::new();
-            let mut running = RememberedRequests::default();
+            let mut running = RequestIndex::starting_at(0);
             // Half an hour of one request a minute, in which one entry is no command: an older row stays at its place.
             let no_command = 25;
             if let Some(stale) = (first + no_command).checked_sub(ring) {
                 write(&engine, &[row(stale, 9, 0)]);
             }
             for at in (0..30).filter(|at| *at != no_command) {
-                let row = row(first + at, 100 + u128::from(at), minute(at));
-                write(&engine, std::slice::from_ref(&row));
-                running.add(&row);
-                running.forget(row.log_index, row.hlc);
+                apply(&engine, &mut running, &row(first + at, 100 + u128::from(at), minute(at)));
             }
             let now = Hlc(minute(29) << 16);
-            let started = RememberedRequests::load(&engine, GROUP, first + 29, now).unwrap();
-            assert_eq!(started.order, running.order, "from {first}");
-            assert_eq!(started.order.len(), 10);
-            assert_eq!(started.places.len(), 10);
+            let started = load(&engine, GROUP, first + 29, now).unwrap();
+            let places = |index: &RequestIndex| {
+                Vec::from_iter((0..130).filter_map(|id| index.find_replicated(RequestId(id))))
+            };
+            assert_eq!(places(&started), places(&running), "from {first}");
+            assert_eq!(places(&started).len(), 10);
         }
     }
 
@@ -351,27 +361,23 @@ mod tests {
         Remembered { requests: (0..count).flat_map(of).collect(), ..row(log_index, 0, millis) }
     }
 
-    /// 64,000 writes a second in one group, for 20 seconds.
+    /// 1,600 entries and 6,400 writes a second in one group, for two minutes.
     #[test]
-    fn shared_entries_are_remembered_beyond_the_deadline_in_bounded_memory() {
-        let (engine, mut running) = (MemoryEngine::new(), RememberedRequests::default());
-        let rows: Vec<_> = (1..=40_000).map(|at| shared(at, 32, at / 2)).collect();
-        write(&engine, &rows);
-        for row in &rows {
-            running.add(row);
-            running.forget(row.log_index, row.hlc);
+    fn a_busy_group_remembers_two_minutes_also_after_a_restart() {
+        let engine = MemoryEngine::new();
+        let mut running = RequestIndex::starting_at(0);
+        let last = 1_600 * 120;
+        for at in 1..=last {
+            apply(&engine, &mut running, &shared(at, 4, at * 5 / 8));
         }
-        let started = RememberedRequests::load(&engine, GROUP, 40_000, Hlc(20_000 << 16)).unwrap();
-        assert!(started.order == running.order);
-        assert_eq!(running.order.len(), 30_001 * 32);
-        assert_eq!(find(&engine, &started, 999_931), None);
-        assert_eq!(
-            find(&engine, &started, 1_000_031),
-            Some(1_000_031_u128.to_be_bytes().to_vec().into())
-        );
-        // Once they are old, as many stay as before entries were shared.
-        running.forget(40_001, Hlc(60_000 << 16));
-        assert_eq!(running.order.len(), REMEMBERED_MAX as usize);
+        let started = load(&engine, GROUP, last, Hlc(120_000 << 16)).unwrap();
+        for index in [running, started] {
+            assert_eq!(find(&engine, &index, 103), Some(103_u128.to_be_bytes().to_vec().into()));
+            let newest = u128::from(last) * 100;
+            let oldest_replicated = newest - 100 * (u128::from(RING_ENTRIES) / 4 - 1);
+            assert!(index.find_replicated(RequestId(oldest_replicated)).is_some());
+            assert!(index.find_replicated(RequestId(oldest_replicated - 97)).is_none());
+        }
     }
 
     #[test]
@@ -386,7 +392,7 @@ mod tests {
             batch.put(Keyspace::System, older, Bytes::from_static(&[1]));
         }
         engine.write(batch).unwrap();
-        RememberedRequests::load(&engine, GROUP, 1, Hlc(0)).unwrap();
+        load(&engine, GROUP, 1, Hlc(0)).unwrap();
         let bounds = (Bound::Included(&*first), Bound::Excluded(&*end));
         let left: Vec<_> = engine
             .scan(Keyspace::System, bounds.0, bounds.1, Direction::Forward)

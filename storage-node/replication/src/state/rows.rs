@@ -16,7 +16,9 @@ const FORMAT_VERSION: u8 = 1;
 const PREFIX: u8 = 1;
 const TAG_APPLIED: u8 = 1;
 const TAG_REMEMBERED: u8 = 2;
-// 3 was version 0.1's order of remembering.
+/// Version 0.1 has other keys under this tag. None of them goes on with [`OVERFLOW_MARK`].
+const TAG_OVERFLOW: u8 = 3;
+const OVERFLOW_MARK: u8 = 0xff;
 const TAG_INSTALLING: u8 = 4;
 const TAG_PRESENCE: u8 = 5;
 
@@ -126,6 +128,14 @@ fn get_optional(rest: &mut Bytes) -> Option<Option<LogPosition>> {
 /// The key of a remembered request, see [`super::remembered`].
 pub(crate) fn remembered_key(group: GroupId, place: u32) -> Bytes {
     key(group, TAG_REMEMBERED, &place.to_be_bytes())
+}
+
+/// The key of a remembered request that has lost its place in the ring. Release 0.5 takes such a
+/// row for one of version 0.1, and removes it.
+pub(crate) fn overflow_key(group: GroupId, log_index: u64) -> Bytes {
+    let mut rest = [OVERFLOW_MARK; 9];
+    rest[1..].copy_from_slice(&log_index.to_be_bytes());
+    key(group, TAG_OVERFLOW, &rest)
 }
 
 /// The first key of a group's remembered requests, and the first key behind them.
