@@ -21,7 +21,7 @@ mod replica_session;
 mod tests;
 mod warming;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -79,6 +79,8 @@ struct State {
     open: Vec<Arc<ReplicaSession>>,
     /// The peers whose last session has ended because they were slow.
     slow: BTreeSet<String>,
+    /// The id of each peer's last session.
+    last_joined: BTreeMap<String, u64>,
 }
 
 /// A time as the primary.
@@ -280,13 +282,17 @@ impl ReplicaSessions {
         true
     }
 
-    /// A replica joins. `None`: this node is not the primary.
+    /// A replica joins. `None`: this node is not the primary, or the message is a copy. A second
+    /// session with one id would number its changes from 1 again, and the replica would skip them.
     ///
     /// An earlier session of the replica gets no more leases, but does not end yet: this join may have arrived late, and the
     /// other session may be the one in force. It ends when the replica says so, or when its lease has run out.
     pub(crate) fn join(&self, join: Join, now: Instant) -> Option<Arc<ReplicaSession>> {
         let mut state = self.state.lock();
         state.held(now)?;
+        if state.last_joined.insert(join.member.name.clone(), join.session) == Some(join.session) {
+            return None;
+        }
         for session in &state.open {
             if session.member.name == join.member.name {
                 session.condemn();

@@ -182,3 +182,12 @@ fn a_write_does_not_hold_the_listing_while_it_waits_for_the_state() {
         assert!(has_listed.recv_timeout(Duration::from_secs(10)).is_ok(), "deadlock");
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_a_join_opens_no_second_session_also_after_the_first_has_ended() {
+    let (sessions, _, _run) = primary(true);
+    assert!(sessions.join(join(7), Instant::now()).is_none());
+    sessions.leave(7);
+    assert!(sessions.join(join(7), Instant::now()).is_none());
+    assert!(sessions.join(join(8), Instant::now()).is_some());
+}
