@@ -13,6 +13,7 @@
 //! The crate knows neither tables nor what an operation does.
 
 mod cost;
+mod invocation;
 mod other_services;
 mod request;
 mod response;
@@ -25,6 +26,7 @@ use stator_kit::trace::Trace;
 use stator_model::Operation;
 
 pub use self::cost::{REQUEST_COPIES, reserve_for_json, throttled};
+pub use self::invocation::{Invocation, REPEATED, REPEATED_HEADER};
 pub use self::other_services::{OtherCall, OtherProtocol, query_refusal};
 pub use self::request::{ApiCall, Received, content_type, decompressed, operation, read_request};
 pub use self::response::ApiAnswer;

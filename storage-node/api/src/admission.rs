@@ -3,7 +3,6 @@
 //! A handler asks after it has validated the request, and before it reserves memory or calls a room. A request on several tables counts
 //! for the first one. Other operations are not admitted, so an overloaded table can still be described and changed.
 
-use stator_access::Identity;
 use stator_catalog::Table;
 use stator_model::error::ApiError;
 use stator_throughput::admission::{Admitted, Caller};
@@ -26,12 +25,7 @@ impl<'a> Call<'a> {
     where
         'a: 't,
     {
-        let name = match &self.requester.identity {
-            Identity::Unverified => "",
-            Identity::Administrator(principal) => principal.name(),
-            Identity::Issued(key) => key.caller.arn(),
-        };
-        let caller = Caller { name, origin: self.origin };
+        let caller = Caller { name: self.caller(), origin: self.origin };
         let throughput = &self.database.throughput;
         let admitted = throughput.admission.admit(table, kind, scope, caller).await;
         let admitted = admitted.inspect_err(|_| {

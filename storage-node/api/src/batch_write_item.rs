@@ -1,15 +1,17 @@
 //! BatchWriteItem: up to 25 puts and deletes, each by itself.
 //!
-//! Everything is validated before anything is written. A write that was refused for now, or got no answer in time, comes back in
-//! UnprocessedItems, because a put or delete may be repeated. The call fails when no write was executed, or when no retry can help.
+//! Everything is validated before anything is written. A write that surely was not executed comes
+//! back in UnprocessedItems. The call fails when no write was executed, or when no retry can help.
+//! It also fails when the outcome of a write is unknown, because that write could still overwrite
+//! what the client writes next.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 
 use bytes::Bytes;
-use stator_catalog::message::WriteOutcome;
-use stator_items::write::ItemWrite;
-use stator_model::error::{ApiError, ErrorCode, Usage};
+use stator_core::routing::finality::WriteError;
+use stator_items::write::{Acknowledged, ItemWrite};
+use stator_model::error::{ApiError, Usage};
 use stator_model::json::{Object, write_list};
 use stator_model::operations::{BatchWriteItemRequest, WriteRequest};
 use stator_table::WriteAction;
@@ -60,7 +62,8 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let mut left: BTreeMap<&str, Vec<&BatchWrite<'_>>> = BTreeMap::new();
     for (one, result) in writes.iter().zip(results) {
         match result {
-            Ok(outcome) => {
+            Ok(Acknowledged { outcome, is_repeated }) => {
+                call.note_repeated(is_repeated);
                 let done = done.entry(one.given).or_default();
                 done.consumed.add_write(&outcome);
                 done.writes.push(&one.write);
@@ -75,9 +78,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
 async fn execute(
     call: &Call<'_>,
     writes: &[BatchWrite<'_>],
-) -> Result<Vec<Result<WriteOutcome, ApiError>>, ApiError> {
+) -> Result<Vec<Result<Acknowledged, WriteError>>, ApiError> {
     let item_writes: Vec<_> = writes.iter().map(|one| &one.write).collect();
-    let results = call.database.items.write_many(&item_writes, call.deadline).await;
+    let results = call.database.items.write_many(call.named(), &item_writes, call.deadline).await;
     match error_of_call(&results) {
         Some(error) => Err(error.clone()),
         None => Ok(results),
@@ -87,21 +90,16 @@ async fn execute(
 /// Returns the error of the whole call. Without one, the writes that have failed are unprocessed.
 ///
 /// Throttling, a conflict and a 503 tell the client that nothing was written. So they are returned only if that is certain.
-fn error_of_call<T>(results: &[Result<T, ApiError>]) -> Option<&ApiError> {
-    let errors = || results.iter().filter_map(|result| result.as_ref().err());
-    let is_unknown = |error: &&ApiError| error.code == ErrorCode::InternalServerError;
-    // A transaction that holds the item soon lets it go.
-    let may_pass = |error: &&ApiError| {
-        is_unknown(error)
-            || error.is_throttled()
-            || error.code == ErrorCode::ServiceUnavailable
-            || error.code == ErrorCode::TransactionConflictException
-    };
-    if let Some(lasting) = errors().find(|error| !may_pass(error)) {
-        return Some(lasting);
+fn error_of_call<T>(results: &[Result<T, WriteError>]) -> Option<&ApiError> {
+    let mut errors = Vec::new();
+    for error in results.iter().filter_map(|result| result.as_ref().err()) {
+        match error {
+            WriteError::Unknown(error) => return Some(error),
+            WriteError::Final(error) => errors.push(error),
+        }
     }
-    let error = errors().find(is_unknown).or_else(|| errors().next());
-    error.filter(|_| results.iter().all(Result::is_err))
+    let lasting = errors.iter().find(|error| !error.code.is_retryable());
+    lasting.or_else(|| errors.first().filter(|_| errors.len() == results.len())).copied()
 }
 
 /// Checks all writes in the service's order: first that the tables exist, then keys and what indexes refuse, then
@@ -169,15 +167,19 @@ async fn response(
 
 #[cfg(test)]
 mod tests {
-    use ErrorCode::{
-        InternalServerError as Unknown, ItemCollectionSizeLimitExceededException as TooLarge,
+    use stator_model::error::ErrorCode::{
+        self, InternalServerError as Unknown, ItemCollectionSizeLimitExceededException as TooLarge,
         ServiceUnavailable as Unavailable, ThrottlingException as Throttled,
     };
 
     use super::*;
 
     fn check(writes: &[Option<ErrorCode>], expected: Option<ErrorCode>) {
-        let result = |code: &Option<_>| code.map_or(Ok(()), |code| Err(ApiError::new(code, "")));
+        let result = |code: &Option<_>| match *code {
+            None => Ok(()),
+            Some(Unknown) => Err(WriteError::Unknown(ApiError::new(Unknown, ""))),
+            Some(code) => Err(WriteError::Final(ApiError::new(code, ""))),
+        };
         let results = Vec::from_iter(writes.iter().map(result));
         assert_eq!(error_of_call(&results).map(|error| error.code), expected, "{writes:?}");
     }
@@ -189,6 +191,12 @@ mod tests {
             check(&[refusal, Some(Unknown)], Some(Unknown));
             check(&[refusal, refusal], refusal);
         }
+    }
+
+    #[test]
+    fn a_write_that_may_still_take_effect_is_never_called_unprocessed() {
+        check(&[None, Some(Unknown)], Some(Unknown));
+        check(&[Some(TooLarge), Some(Unknown)], Some(Unknown));
     }
 
     #[test]

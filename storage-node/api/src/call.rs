@@ -3,17 +3,21 @@
 //! A handler receives a [`Gate`], which hides the cluster. Only a successful permission check yields the [`Call`], which has it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use stator_access::{
-    Authorizer, Facts, NeedsPermission, Permission, Requester, ResourceRules, TableRules,
+    Authorizer, Facts, Identity, NeedsPermission, Permission, Requester, ResourceRules, TableRules,
 };
 use stator_catalog::Table;
-use stator_catalog::message::ControlOperation;
+use stator_catalog::message::{ControlOperation, WriteOutcome};
 use stator_core::routing::REQUEST_TIMEOUT;
+use stator_core::routing::finality::NamedCall;
 use stator_database::Database;
+use stator_front::Invocation;
+use stator_items::write::{Acknowledged, ItemWrite};
 use stator_kit::clock::unix_millis;
 use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode, Usage};
@@ -21,6 +25,7 @@ use stator_model::operations::Authorized;
 use stator_scaling::Account;
 use stator_throughput::admission::Origin;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::guard::Guard;
 
@@ -61,6 +66,15 @@ pub(super) struct Call<'a> {
     pub(super) memory: &'a Reservation,
     /// Only while the node is flooded: see [`crate::origin`].
     pub(super) origin: Option<Origin>,
+    /// Only for a write whose caller names its attempts.
+    attempt: Option<&'a SdkAttempt>,
+}
+
+/// One attempt of an SDK's call that writes.
+pub(super) struct SdkAttempt {
+    pub(super) invocation: Invocation,
+    /// Whether an earlier attempt may have produced a part of the answer.
+    pub(super) is_repeated: AtomicBool,
 }
 
 impl<'a> Gate<'a> {
@@ -89,6 +103,7 @@ impl<'a> Gate<'a> {
                 host,
                 memory,
                 origin: None,
+                attempt: None,
             },
             authorizer: Authorizer { requester, region, account_id, now },
             checks: Mutex::default(),
@@ -98,6 +113,11 @@ impl<'a> Gate<'a> {
 
     pub(super) fn with_origin(mut self, origin: Option<Origin>) -> Self {
         self.call.origin = origin;
+        self
+    }
+
+    pub(super) fn with_attempt(mut self, attempt: Option<&'a SdkAttempt>) -> Self {
+        self.call.attempt = attempt;
         self
     }
 
@@ -334,10 +354,45 @@ fn nothing_to_authorize() -> ApiError {
     ApiError::internal("the request names no table to authorise")
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    /// Returns the name or the ARN of the caller. It is empty if the node verifies nobody.
+    pub(super) fn caller(&self) -> &'a str {
+        match &self.requester.identity {
+            Identity::Unverified => "",
+            Identity::Administrator(principal) => principal.name(),
+            Identity::Issued(key) => key.caller.arn(),
+        }
+    }
+
+    /// Returns what this attempt shares with the other attempts of an SDK's call.
+    pub(super) fn named(&self) -> Option<NamedCall> {
+        let Invocation { name, is_retry, needs_values } = self.attempt?.invocation;
+        let caller = xxh3_128(self.caller().as_bytes());
+        Some(NamedCall { caller, name, is_retry, needs_values })
+    }
+
+    /// Marks the answer if an earlier attempt may have produced a part of it.
+    pub(super) fn note_repeated(&self, is_repeated: bool) {
+        if let Some(attempt) = self.attempt.filter(|_| is_repeated) {
+            attempt.is_repeated.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Writes one item.
+    ///
+    /// # Errors
+    /// The caller's error, or a 500: whether the write was executed is then unknown.
+    pub(super) async fn write_item(&self, write: &ItemWrite) -> Result<WriteOutcome, ApiError> {
+        let Acknowledged { outcome, is_repeated } =
+            self.database.items.write_for(self.named(), write, self.deadline).await?;
+        self.note_repeated(is_repeated);
+        Ok(outcome)
+    }
+
     /// Runs the operation on the leader of the meta group.
     pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
-        self.database.cluster.control(operation, self.body.clone(), self.deadline).await
+        let cluster = &self.database.cluster;
+        cluster.control_for(self.named(), operation, self.body.clone(), self.deadline).await
     }
 
     /// Counts the `ConsumedCapacity` of an answer as usage of the table, which the request has `given` by name or ARN.

@@ -75,7 +75,7 @@ pub(super) async fn run_write(
 ) -> Result<WriteOutcome, ApiError> {
     let inserts = matches!(plan.kind, WriteKind::Put);
     let write = item_write(table, plan, on_failure);
-    let outcome = call.database.items.write(&write, call.deadline).await;
+    let outcome = call.write_item(&write).await;
     match outcome {
         Err(error) if inserts && error.code == ErrorCode::ConditionalCheckFailedException => {
             Err(duplicate_item())

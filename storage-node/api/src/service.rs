@@ -26,13 +26,13 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
-use stator_access::{SNAPSHOT_PATH, Service, audit_failure, not_verified};
+use stator_access::{SNAPSHOT_PATH, Service, audit_class, audit_failure, not_verified};
 use stator_audit::{Event, Source};
 use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_front::{
-    ApiCall, Front, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
-    throttled,
+    ApiCall, Front, Invocation, OtherCall, OtherProtocol, REPEATED, REPEATED_HEADER, Received,
+    decompressed, operation, read_request, throttled,
 };
 use stator_kit::http::{AMZ_JSON, Peer};
 use stator_kit::memory::{Budget, Reservation};
@@ -42,7 +42,7 @@ use stator_model::operations::Operation;
 use tokio::time::Instant;
 
 use self::audit::Trail;
-use super::call::Gate;
+use super::call::{Gate, SdkAttempt};
 use super::guard::Guard;
 use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
@@ -290,13 +290,18 @@ impl Api {
             result.as_ref().map(|_| ()),
             started + trail.checks.waited,
         );
+        let is_repeated = trail.is_repeated;
         let audited = audited.map(|operation| (operation, trail, result.clone()));
         let mut answer = stator_front::ApiAnswer::from(result);
         trace.record_answer(answer.status, &mut answer.request_id);
         if let Some((operation, trail, result)) = audited {
             self.audit(operation, &parts, trail, result, &mut answer.request_id);
         }
-        self.front.respond(parts.headers, content_type, answer, memory).await
+        let mut response = self.front.respond(parts.headers, content_type, answer, memory).await;
+        if is_repeated {
+            response.headers_mut().insert(REPEATED_HEADER, REPEATED);
+        }
+        response
     }
 
     /// Authenticates and executes `call`, and returns the response body. It fills `trail` for the audit log, even if the call fails.
@@ -318,11 +323,17 @@ impl Api {
         let body = decompressed(&parts.headers, body, memory).await?;
         trail.body = guard.audit.is_on().then(|| body.clone());
         let database = self.database_of(caller.claimed_region.as_deref()).await?;
+        let (_, is_read_only) = audit_class(operation);
+        let invocation =
+            if is_read_only { None } else { Invocation::of(&parts.headers, operation, &body) };
+        let attempt =
+            invocation.map(|invocation| SdkAttempt { invocation, is_repeated: false.into() });
         let mut is_first_try = true;
         let answer = loop {
             let gate =
                 Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try)
-                    .with_origin(origin);
+                    .with_origin(origin)
+                    .with_attempt(attempt.as_ref());
             let pending = self.pending_write(operation, parts, requester, &body);
             let result = dispatch(operation, &gate, &self.port).await;
             if let Some(pending) = pending {
@@ -338,6 +349,7 @@ impl Api {
             guard.catch_up().await;
             requester.refresh(guard, guard.now()).map_err(|error| not_verified(&error))?;
         };
+        trail.is_repeated = attempt.is_some_and(|attempt| attempt.is_repeated.into_inner());
         // The body must not stay in memory while the answer waits for space.
         drop(body);
         if is_large_read(operation) {

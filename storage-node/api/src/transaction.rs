@@ -138,7 +138,11 @@ pub(super) async fn write(
 ) -> Result<TransactWritten, ApiError> {
     let (mut call, table) = (call.clone(), &first(&transaction.actions)?.write.table);
     let admitted = call.admit(table, Kind::TransactWrite, Scope::Table).await?;
-    admitted.run(pin!(call.database.transactions.transact_write(transaction, call.deadline))).await
+    let transactions = &call.database.transactions;
+    let work = pin!(transactions.transact_write_for(call.named(), transaction, call.deadline));
+    let written = admitted.run(work).await?;
+    call.note_repeated(written.replayed);
+    Ok(written)
 }
 
 /// Reads items as they were at one moment and answers them in their order, `{}` for a missing one. `write_item` writes an

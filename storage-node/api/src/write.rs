@@ -73,7 +73,7 @@ async fn execute(call: &mut Call<'_>, write: &ItemWrite) -> Result<WriteOutcome,
         if matches!(returned, ReturnValuesMessage::AllOld | ReturnValuesMessage::AllNew) {
             call.reserve_more(ITEM_COST_BYTES).await?;
         }
-        call.database.items.write(write, call.deadline).await
+        call.write_item(write).await
     });
     admitted.run(work).await
 }

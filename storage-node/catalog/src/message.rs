@@ -15,6 +15,7 @@
 pub mod archive;
 pub mod count;
 pub mod figures;
+pub mod finality;
 pub mod global;
 mod items;
 pub mod load;
@@ -38,8 +39,9 @@ use stator_throttle::{Share, ShareRequest};
 
 use self::archive::{ArchiveAnswer, ArchiveRequest};
 use self::count::{CompareMessage, CountAnswer, CountMessage};
+use self::finality::{ClockReading, Finality, FinalizeMessage, Stamp};
 pub use self::items::{
-    PageMessage, PageOutcome, ReadMessage, WriteMessage, WriteMessageAction, WriteOutcome,
+    PageMessage, PageOutcome, ReadMessage, WriteMessage, WriteMessageAction, WriteOutcome, Written,
 };
 use self::load::{LoadAnswer, LoadMessage};
 pub use self::readers::{
@@ -168,12 +170,17 @@ pub enum DataRequest {
     Search(vectors::SearchMessage),
     /// Report who has read the streams of this table through you. Release 0.4 refuses it.
     StreamReaders(StorageId),
+    /// Execute the request that follows in this message, unless it is late or a copy. Release 0.5
+    /// refuses this variant and all that follow.
+    Stamped(Stamp),
+    /// Make an answer final, as the leader of the group.
+    Finalize(FinalizeMessage),
 }
 
 /// The answer of another node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum DataAnswer {
-    /// To `Write`.
+    /// To `Write` without a stamp.
     Written(WriteOutcome),
     /// To `Read`: stored items as they lie in the engine.
     Items(Vec<Option<Bytes>>),
@@ -240,7 +247,7 @@ pub enum DataAnswer {
     ScalingUpdate(Option<Bytes>),
     /// To `RegionCall`: the Region's encoded answer, or why there is none.
     RegionCall(Result<Bytes, String>),
-    /// To `Writes`: the result of each write, in their order.
+    /// To `Writes` without a stamp: the result of each write, in their order.
     EachWritten(Vec<Result<WriteOutcome, Refusal>>),
     /// To `LoadPart`.
     PartLoaded(load::PartAnswer),
@@ -250,6 +257,30 @@ pub enum DataAnswer {
     Searched(vectors::Searched),
     /// To `StreamReaders`.
     StreamReaders(Vec<ReaderProgress>),
+    /// To `Stamped`: this copy of the request was not executed. Another one may have been.
+    StampRefused(ClockReading),
+    /// To `Finalize`.
+    Finalized(Finality),
+    /// To `Write` with a stamp.
+    Wrote(Written),
+    /// To `Writes` with a stamp: the result of each write, in their order.
+    WroteEach(Vec<Result<Written, Refusal>>),
+}
+
+impl DataAnswer {
+    /// Returns the answer for a request without a stamp, which release 0.5 may have sent.
+    #[must_use]
+    pub fn unstamped(self) -> Self {
+        match self {
+            Self::Wrote(written) => {
+                written.into_outcome().map_or_else(Self::Refused, Self::Written)
+            }
+            Self::WroteEach(all) => {
+                Self::EachWritten(all.into_iter().map(|one| one?.into_outcome()).collect())
+            }
+            other => other,
+        }
+    }
 }
 
 /// Why a node did not do what it was asked.
@@ -413,7 +444,7 @@ mod tests {
             let _request = decode::<DataRequest>(&bytes);
             let _answer = decode::<DataAnswer>(&bytes);
             let current = [vec![MESSAGE_VERSION], bytes].concat();
-            let _request = decode::<DataRequest>(&current);
+            let _request = finality::decode_request(&current);
             let _answer = decode::<DataAnswer>(&current);
         }
     }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_catalog::message::finality::FinalizeMessage;
 use stator_catalog::message::{ControlMessage, ControlOperation, Refusal};
 use stator_catalog::recent::logged_writes;
 use stator_catalog::rows::{
@@ -17,12 +18,15 @@ use stator_engine::Keyspace;
 use stator_formats::FormatLevel;
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, LogTarget, Unconfirmed};
+use stator_group::outcome::{REFUSED, refused_before};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::{EngineWrite, GroupId, NodeId, RequestId};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout_at};
 
 use super::Cluster;
+use super::routing::finality::{ClientWrite, EarlierAttempts, NamedCall};
 use super::routing::{REQUEST_TIMEOUT, millis_until};
 
 /// A planned change of the catalog.
@@ -65,20 +69,41 @@ impl Cluster {
     ///
     /// # Errors
     /// The caller's error, or a 500 at the deadline: the outcome is then unknown.
-    #[boxed]
     pub async fn control(
         &self,
         operation: ControlOperation,
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, ApiError> {
+        self.control_for(None, operation, body, deadline).await
+    }
+
+    /// As [`Self::control`]. All attempts of a named `call` change the catalog once.
+    #[boxed]
+    pub async fn control_for(
+        &self,
+        call: Option<NamedCall>,
+        operation: ControlOperation,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, ApiError> {
         let message = ControlMessage {
-            request_id: self.request_id(),
+            request_id: call.map_or_else(|| self.request_id(), |call| call.request_id(b"catalog")),
             operation,
             body,
             deadline_millis: millis_until(deadline),
         };
-        Ok(self.route(&message, deadline).await?)
+        let mut write = CatalogWrite { cluster: self, message };
+        Ok(self.write_finally(&mut write, EarlierAttempts::of(call), deadline).await?)
+    }
+
+    /// Waits until no other change of the catalog is being planned or logged on this node.
+    pub(crate) async fn latch_catalog(
+        &self,
+        deadline: Instant,
+    ) -> Result<OwnedMutexGuard<()>, Refusal> {
+        let latch = Arc::clone(&self.catalog.latch).lock_owned();
+        timeout_at(deadline, latch).await.map_err(|_| Refusal::NotExecuted)
     }
 
     /// Gives a table the row that `plan` makes of its newest one, as the leader of the meta group. Returns whether there was one.
@@ -107,17 +132,17 @@ impl Cluster {
         plan: impl FnOnce(&CatalogState, &mut CountersRow) -> Result<Change, ApiError> + Send,
     ) -> Result<Bytes, Refusal> {
         let meta = self.local_group(GroupId::META)?;
-        let latch = timeout_at(deadline, Arc::clone(&self.catalog.latch).lock_owned())
-            .await
-            .map_err(|_| Refusal::NotExecuted)?;
+        let latch = self.latch_catalog(deadline).await?;
         let leader = meta.lead()?;
-        if let Some(answer) = leader.repeated(request_id)? {
-            return Ok(answer);
-        }
+        let was_refused = match leader.repeated::<Bytes>(request_id)? {
+            Some(answer) if answer != REFUSED => return Ok(answer),
+            earlier => earlier.is_some(),
+        };
         self.catalog.refresh()?;
         let mut counters: CountersRow =
             read(&*self.engine.snapshot(), COUNTERS_KEY)?.unwrap_or_default();
         let change = match plan(&self.catalog.current(), &mut counters) {
+            Ok(_) if was_refused => return Err(Refusal::api(&refused_before())),
             Ok(change) if !change.writes.is_empty() => change,
             unchanged => {
                 let answer = Unconfirmed::new(unchanged.map(|change| change.answer));
@@ -188,6 +213,37 @@ impl Cluster {
         })
         .await
         .map(|_| tracing::info!("initialized the catalog"))
+    }
+}
+
+/// An operation on its way to the leader of the meta group.
+struct CatalogWrite<'a> {
+    cluster: &'a Cluster,
+    message: ControlMessage,
+}
+
+impl ClientWrite for CatalogWrite<'_> {
+    type Output = Bytes;
+
+    async fn send(&mut self, is_unknown: &mut bool, deadline: Instant) -> Result<Bytes, ApiError> {
+        let body = self.cluster.route_on(&self.message, deadline, is_unknown).await?;
+        // A leader of release 0.5 takes the mark for the body.
+        if body == REFUSED { Err(refused_before()) } else { Ok(body) }
+    }
+
+    /// The body does not show whether the catalog has changed.
+    fn unlogged(body: &Bytes) -> Option<Bytes> {
+        Some(body.clone())
+    }
+
+    fn finalizer(&self, outcome: Bytes) -> Option<FinalizeMessage> {
+        Some(FinalizeMessage {
+            group: GroupId::META,
+            request_id: self.message.request_id,
+            item: None,
+            outcome,
+            deadline_millis: 0,
+        })
     }
 }
 

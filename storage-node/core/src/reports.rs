@@ -161,12 +161,19 @@ impl Cluster {
     /// The report of another node, if it comes within `limit` and two round trips. Also notes the round trip and the node's sync time.
     #[boxed]
     pub async fn report_within(&self, node: NodeId, limit: Duration) -> Option<NodeReport> {
+        self.report_until(node, Instant::now() + self.time_for(node, limit)).await
+    }
+
+    /// As [`Self::report_within`], with a deadline. Also notes the node's clock for stamps.
+    #[boxed]
+    pub(crate) async fn report_until(&self, node: NodeId, deadline: Instant) -> Option<NodeReport> {
         let sent = Instant::now();
-        match self.call(node, &DataRequest::NodeInfo, sent + self.time_for(node, limit)).await {
+        match self.call(node, &DataRequest::NodeInfo, deadline).await {
             Ok(DataAnswer::NodeInfo(json)) => {
                 let link = self.replication.links().to(node);
                 link.note_round_trip(sent.elapsed());
                 let report: NodeReport = serde_json::from_slice(&json).ok()?;
+                self.stamps.note(node, report.stamp_clock);
                 if let Some(millis) = report.vitals.as_ref().and_then(|vitals| vitals.sync_millis) {
                     link.note_sync_time(Duration::from_millis(millis));
                 }

@@ -4,16 +4,20 @@
 //! an unknown outcome is repeated under the same request id: the group remembers the id, so a repeated `ADD` counts once.
 //! All attempts share one deadline. At the deadline the caller of a write learns that the outcome is unknown.
 //!
-//! `locate` finds tables and partitions in the catalog, `barrier` makes sure that the catalog is the newest.
+//! [`stamps`] keep late messages and copies from being executed, and [`finality`] makes the answers
+//! to clients final. `locate` finds tables and partitions in the catalog, `barrier` makes sure that the catalog is the newest.
 
 mod barrier;
 pub mod calls;
+pub mod finality;
 mod locate;
+pub mod stamps;
 
 use std::future::Future;
 use std::time::Duration;
 
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode, encode};
+use stator_catalog::message::finality::{Stamp, encode_request};
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::rpc::{Service, TransportError};
@@ -87,7 +91,8 @@ pub trait Routed: Sync {
         false
     }
 
-    /// Whether a timeout is reported as that of a read. Otherwise the error says that the outcome is unknown.
+    /// Whether the request changes nothing. Otherwise it gets a stamp, and a timeout says that its
+    /// outcome is unknown.
     fn is_read(&self) -> bool {
         self.any_replica()
     }
@@ -139,6 +144,7 @@ impl Cluster {
         let mut back_off = BACK_OFF_FIRST;
         let mut tried = 0_usize;
         let mut attempt_time = ATTEMPT_FIRST;
+        let call = self.stamps.next_call();
         loop {
             let target = self.target(routed, hint.take(), tried);
             let remote = target.filter(|node| *node != self.node_id());
@@ -151,7 +157,7 @@ impl Cluster {
                         Err(refusal) => refusal,
                     }
                 }
-                Some(node) => match self.ask(routed, node, attempt_deadline).await {
+                Some(node) => match self.ask(routed, node, (call, tried), attempt_deadline).await {
                     Ok(output) => {
                         if !routed.any_replica() {
                             self.reach.note_leader(routed.group(), Some(node));
@@ -173,8 +179,7 @@ impl Cluster {
                 && !remote.is_some_and(|node| self.reach.is_silent(node));
             match refusal {
                 Refusal::Api { status, body } => {
-                    let error = ApiError::from_json_body(status, &body);
-                    return Err(after_attempts(error, *unknown && !routed.is_read()).into());
+                    return Err(ApiError::from_json_body(status, &body).into());
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
                 Refusal::Unknown => *unknown = true,
@@ -233,7 +238,8 @@ impl Cluster {
         node: NodeId,
         deadline: Instant,
     ) -> Result<R::Output, Refusal> {
-        self.ask(routed, node, deadline.min(self.attempt_deadline(Some(node), ATTEMPT_FIRST))).await
+        let deadline = deadline.min(self.attempt_deadline(Some(node), ATTEMPT_FIRST));
+        self.ask(routed, node, (self.stamps.next_call(), 0), deadline).await
     }
 
     /// The error at the deadline, which SDKs retry. `is_reached` says whether the last attempt has found the right node.
@@ -314,20 +320,36 @@ impl Cluster {
         &self,
         routed: &R,
         node: NodeId,
+        (call, attempt): (u64, usize),
         deadline: Instant,
     ) -> Result<R::Output, Refusal> {
         note_stage(Stage::OtherNode);
-        let request = routed.request(millis_until(deadline));
+        let mut is_sent = false;
+        let sent = async {
+            let expires = match routed.is_read() {
+                true => None,
+                false => self.expiry_on(node, deadline).await?,
+            };
+            let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
+            let stamp = expires.map(|expires| Stamp { expires, call, attempt });
+            let request = routed.request(millis_until(deadline));
+            is_sent = true;
+            self.call_stamped(node, stamp, &request, deadline).await
+        };
         let answer = tokio::select! {
             biased;
-            answer = self.call(node, &request, deadline) => answer?,
-            () = self.has_other_leader(routed.group(), node), if !routed.any_replica() => {
-                return Err(Refusal::Unknown);
-            }
+            answer = sent => Some(answer?),
+            () = self.has_other_leader(routed.group(), node), if !routed.any_replica() => None,
         };
         match answer {
-            DataAnswer::Refused(refusal) => Err(refusal),
-            answer => routed.output(answer).ok_or(Refusal::Unknown),
+            None if is_sent => Err(Refusal::Unknown),
+            None => Err(Refusal::NotExecuted),
+            Some(DataAnswer::Refused(refusal)) => Err(refusal),
+            Some(DataAnswer::StampRefused(reading)) => {
+                self.stamps.note(node, Some(reading));
+                Err(Refusal::Unknown)
+            }
+            Some(answer) => routed.output(answer).ok_or(Refusal::Unknown),
         }
     }
 
@@ -343,14 +365,25 @@ impl Cluster {
     }
 
     /// Sends one message to one node. A lost reply is [`Refusal::Unknown`].
-    #[boxed]
     pub async fn call(
         &self,
         node: NodeId,
         request: &DataRequest,
         deadline: Instant,
     ) -> Result<DataAnswer, Refusal> {
-        let (message, sent) = (encode(request), Instant::now());
+        self.call_stamped(node, None, request, deadline).await
+    }
+
+    #[boxed]
+    async fn call_stamped(
+        &self,
+        node: NodeId,
+        stamp: Option<Stamp>,
+        request: &DataRequest,
+        deadline: Instant,
+    ) -> Result<DataAnswer, Refusal> {
+        let message = encode_request(stamp, request);
+        let sent = Instant::now();
         let size_bytes = message.len();
         let answer = self.transport.call(node, Service::Data, message, deadline).await;
         self.replication.links().note_batch(size_bytes, sent.elapsed(), answer.is_ok());
@@ -374,20 +407,14 @@ impl Cluster {
             Err(TransportError::NotSent { reason, .. } | TransportError::Tls { reason, .. }) => {
                 // Perhaps the node cannot read the message. The reason then names its version.
                 tracing::debug!(reason, node = node.0, "cannot deliver a message");
+                if stamp.is_some() {
+                    self.stamps.forget(node);
+                }
                 Err(Refusal::NotExecuted)
             }
             Err(_) => Err(Refusal::Unknown),
         }
     }
-}
-
-/// Returns the client's error for a replica's `error`. Throttling promises that the request had no effect. An earlier attempt without
-/// an answer may still arrive and be executed, so the outcome is then unknown.
-fn after_attempts(error: ApiError, may_take_effect: bool) -> ApiError {
-    if may_take_effect && error.is_throttled() {
-        return ApiError::internal(format!("{UNKNOWN}; a second attempt was throttled"));
-    }
-    error
 }
 
 /// Milliseconds until `deadline`, as messages carry it.
@@ -399,20 +426,4 @@ pub fn millis_until(deadline: Instant) -> u32 {
 /// The deadline that a message carries, but at most [`REQUEST_TIMEOUT`] from now.
 pub fn deadline_in(millis: u32) -> Instant {
     Instant::now() + Duration::from_millis(u64::from(millis)).min(REQUEST_TIMEOUT)
-}
-
-#[cfg(test)]
-mod tests {
-    use stator_model::error::ErrorCode;
-
-    use super::*;
-
-    #[test]
-    fn throttling_is_reported_only_if_no_attempt_can_take_effect() {
-        let code = |may_take_effect| {
-            after_attempts(ApiError::new(ErrorCode::ThrottlingException, ""), may_take_effect).code
-        };
-        assert_eq!(code(false), ErrorCode::ThrottlingException);
-        assert_eq!(code(true), ErrorCode::InternalServerError);
-    }
 }

@@ -21,6 +21,7 @@ use stator_core::clocks::watch::ClockWatch;
 use stator_core::disks::Disks;
 use stator_core::reach::Reach;
 use stator_core::room::{Room, Rooms};
+use stator_core::routing::stamps::Stamps;
 use stator_core::{Cluster, Levels};
 use stator_encryption::Encryption;
 use stator_expiry::Expiry;
@@ -122,6 +123,7 @@ impl Database {
     pub fn start(&self) {
         let cluster = &self.cluster;
         cluster.run("follow catalog", cluster, async |cluster| cluster.follow_catalog().await);
+        cluster.run("age idle groups", cluster, async |cluster| cluster.age_idle_groups().await);
         // Before the rooms: `Membership` starts the groups that it opens.
         cluster.groups.all().values().for_each(|local| cluster.start_group(local));
         self.started.iter().for_each(|room| Arc::clone(room).start());
@@ -274,6 +276,7 @@ fn open_core(options: &DatabaseOptions, catalog: Catalog, rooms: Weak<dyn Rooms>
         groups: Default::default(),
         transport: Arc::clone(&options.transport),
         reach: Reach::new(options.addresses.clone()),
+        stamps: Stamps::new(options.random.below(u64::MAX)),
         clock: Arc::clone(&options.clock),
         clocks: Clocks::new(ClockWatch::start(
             options.clock.wall_millis(),

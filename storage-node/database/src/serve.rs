@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use stator_catalog::message::archive::{ArchiveAnswer, ArchiveRequest};
 use stator_catalog::message::figures::{FiguresAnswer, FiguresRequest};
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, Route, decode, encode};
+use stator_catalog::message::finality::decode_request;
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, Route, encode};
 use stator_core::routing::deadline_in;
 use stator_encryption::sweep::Sweep;
 use stator_kit::task::boxed;
@@ -22,14 +23,18 @@ impl Database {
     /// [`RpcError::Refused`] if the message cannot be read. Nothing was done then.
     #[boxed]
     pub async fn handle(self: Arc<Self>, payload: Bytes) -> Result<Bytes, RpcError> {
-        let request: DataRequest =
-            decode(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
+        let (stamp, request) =
+            decode_request(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
+        let stamps = &self.cluster.stamps;
+        if stamp.is_some_and(|stamp| !stamps.admit(stamp)) {
+            return Ok(encode(&DataAnswer::StampRefused(stamps.reading())));
+        }
         let lane = lane_of(&request);
         let work = pin!(async {
             match request {
                 // The most frequent message does without the large future of all others.
                 DataRequest::Write(ask) => {
-                    self.items.write_for_router(ask).await.map(DataAnswer::Written)
+                    self.items.write_for_router(ask).await.map(DataAnswer::Wrote)
                 }
                 other => Box::pin(self.dispatch(other)).await,
             }
@@ -40,7 +45,8 @@ impl Database {
             }
             None => work.await,
         };
-        Ok(encode(&answer.unwrap_or_else(DataAnswer::Refused)))
+        let answer = answer.unwrap_or_else(DataAnswer::Refused);
+        Ok(encode(&if stamp.is_some() { answer } else { answer.unstamped() }))
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
@@ -49,9 +55,9 @@ impl Database {
         let Self { transactions, membership, formats, scrubber, .. } = self;
         let done = |()| DataAnswer::Done;
         match request {
-            DataRequest::Write(ask) => items.write_for_router(ask).await.map(DataAnswer::Written),
+            DataRequest::Write(ask) => items.write_for_router(ask).await.map(DataAnswer::Wrote),
             DataRequest::Writes(asks) => {
-                Ok(DataAnswer::EachWritten(items.write_many_for_router(asks).await))
+                Ok(DataAnswer::WroteEach(items.write_many_for_router(asks).await))
             }
             DataRequest::Read(ask) => items.read_for_router(ask).await.map(DataAnswer::Items),
             DataRequest::Page(ask) => items.page_for_router(ask).await.map(DataAnswer::Page),
@@ -59,6 +65,12 @@ impl Database {
                 let deadline = deadline_in(ask.deadline_millis);
                 self.control.control_as_leader(&ask, deadline).await.map(DataAnswer::Control)
             }
+            DataRequest::Finalize(ask) => {
+                let deadline = deadline_in(ask.deadline_millis);
+                cluster.finalize_as_leader(&ask, deadline).await.map(DataAnswer::Finalized)
+            }
+            // A message has only one stamp, and `handle` has taken it.
+            DataRequest::Stamped(_) => Err(Refusal::NotExecuted),
             DataRequest::Barrier { deadline_millis } => {
                 let log_index = cluster.barrier_as_leader(deadline_in(deadline_millis)).await?;
                 Ok(DataAnswer::Barrier { log_index })

@@ -55,6 +55,12 @@ pub enum Fault {
     LocksInAnyOrder,
     /// No transaction waits for a lock, as in release 0.4.
     LocksNotAwaited,
+    /// An answer without effect is not logged, although an earlier attempt may still arrive.
+    AnswersNotFinalized,
+    /// A node executes late requests, and copies.
+    StampsIgnored,
+    /// A partition moves without the ids of its requests.
+    RequestsNotMoved,
 }
 
 #[cfg(any(test, feature = "testing"))]

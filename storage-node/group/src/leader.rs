@@ -235,11 +235,11 @@ impl Leader {
         let held = (self.local.watch.noting(&entry.changes.writes), in_flight, held);
         let command = self.command(entry, answer.0.remember());
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;
-        self.note_opened(opened);
-        match applied.repeated {
-            Some(first) => T::recall(&first),
-            None => Ok(answer.0),
+        if let Some(first) = applied.repeated {
+            return T::recall(&first);
         }
+        self.note_opened(opened);
+        Ok(answer.0)
     }
 
     /// Logs changes that nobody waits to be answered for.

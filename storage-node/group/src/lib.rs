@@ -5,13 +5,14 @@
 //!
 //! - [`leader`]: confirms the answers to writes and logs their changes. Strongly consistent reads make sure themselves
 //!   that this node leads, by [`replica`]. The writes that are [`waiting`] for one item share a [`leader::round`].
+//! - [`requests`]: what makes a request take effect at most once, and an answer final.
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
 //! - [`collections`], [`tally`]: the sizes of item collections and of partitions.
 //! - [`close`]: until when nothing will change any more.
 //! - [`archive`], `tasks`: how far the group's archive is, and the background work that ends with the group.
-//! - [`state`], [`transaction_rows`], `outcome`, `purge`: what the group keeps on disk beside items, and its removal.
+//! - [`state`], [`transaction_rows`], [`outcome`], `purge`: what the group keeps on disk beside items, and its removal.
 //!
 //! [`stage`], `fence` and [`migration`] are what the leader needs to hand a partition to its successors (the room `reshape`).
 
@@ -27,10 +28,11 @@ pub mod latch;
 pub mod leader;
 pub mod locks;
 pub mod migration;
-mod outcome;
+pub mod outcome;
 pub mod partition;
 mod purge;
 pub mod replica;
+pub mod requests;
 pub mod stage;
 pub mod state;
 pub mod tally;

@@ -91,6 +91,8 @@ pub struct Migration {
     pub batches: u64,
     /// The keys that are left to send.
     pub unsent: Unsent,
+    /// The log index from which the requests of the sources are left to send.
+    pub requests_from: u64,
 }
 
 impl Migration {

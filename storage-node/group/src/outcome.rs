@@ -8,10 +8,26 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use stator_catalog::message::transactions::Prepared;
 use stator_catalog::message::{Refusal, WriteOutcome};
+use stator_model::error::ApiError;
 
 /// The version that is written, and the only one that is read. The first release wrote its messages' version here,
 /// which was 2.
 const OUTCOME_VERSION: u8 = 2;
+
+/// The outcome of a request that was refused for good. No other outcome has these bytes. Release
+/// 0.5 cannot read them, so it calls the outcome unknown and does not execute the request.
+pub const REFUSED: Bytes = Bytes::from_static(b"\0refused");
+
+/// Returns the error for an attempt that would succeed, after an earlier one was refused for good.
+pub fn refused_before() -> ApiError {
+    ApiError::internal(
+        "An earlier attempt of this request was refused, so this one was not executed; send a new request",
+    )
+}
+
+/// The outcome of the entry that decides a transaction. The transaction's record has the answer.
+#[derive(Debug)]
+pub struct Decision;
 
 /// An answer that a group remembers under the id of its request.
 pub trait Outcome: Sized {
@@ -57,6 +73,20 @@ impl Outcome for Bytes {
     }
 }
 
+/// If the group has skipped the entry, the attempt has not committed.
+impl Outcome for Decision {
+    fn remember(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    fn recall(remembered: &Bytes) -> Result<Self, Refusal> {
+        Err(match *remembered == REFUSED {
+            true => Refusal::api(&refused_before()),
+            false => Refusal::api(&ApiError::internal("The transaction has taken effect before")),
+        })
+    }
+}
+
 /// Work that no client asked for has no answer.
 impl Outcome for () {
     fn remember(&self) -> Bytes {
@@ -75,8 +105,8 @@ fn encode<T: Serialize>(outcome: &T) -> Bytes {
 }
 
 fn decode<T: DeserializeOwned>(remembered: &[u8]) -> Result<T, Refusal> {
-    // Replication keeps a large outcome only for some seconds.
-    if remembered.is_empty() {
+    // Replication keeps a large outcome only in memory.
+    if remembered.is_empty() || remembered == REFUSED {
         return Err(Refusal::Unknown);
     }
     let body = remembered.strip_prefix(&[OUTCOME_VERSION]);
@@ -101,6 +131,7 @@ mod tests {
         }
         hold::<WriteOutcome>("remembered write");
         hold::<Prepared>("remembered preparation");
+        stator_frozen::hold_bytes(4, "remembered refusal", "value", &REFUSED);
     }
 
     #[test]

@@ -48,11 +48,14 @@ pub use self::networks::Network;
 pub use self::places::{Deployment, EmptyProcess};
 pub use self::rollbacks::Guarding;
 pub use self::simulation::{assert_repeats, simulate};
+pub use self::wires::Delays;
 use self::wires::Wires;
 
 /// The groups with data. Each node is preferred as the leader of one.
 pub const GROUPS: [GroupId; 3] = [GroupId(1), GroupId(2), GroupId(3)];
 const SOON: Duration = Duration::from_secs(60);
+/// The delays of every history that is disturbed.
+const SOME_DELAYS: Delays = Delays { one_in: 100, max: Duration::from_secs(20) };
 
 /// What is between the nodes.
 #[derive(Debug, Clone, Copy)]
@@ -209,6 +212,11 @@ impl TestNodes {
         );
     }
 
+    /// Has the network delay and copy calls from now on, or stops that.
+    pub fn delay_calls(&self, delays: Option<Delays>) {
+        *self.wires.delays.lock() = delays;
+    }
+
     /// Cuts the store off from all nodes, or connects it again.
     pub fn cut_store_off(&self, is_cut: bool) {
         for node in self.running() {
@@ -217,7 +225,9 @@ impl TestNodes {
     }
 
     /// Cuts nodes and the store off for a while, one after another, until the time is over.
+    /// Meanwhile some calls arrive late or twice.
     pub async fn disturb(&self, until: Instant) {
+        self.delay_calls(Some(SOME_DELAYS));
         let millis = |min: u64, span: u64| Duration::from_millis(min + self.random.below(span));
         while Instant::now() < until {
             sleep(millis(300, 700)).await;
@@ -231,10 +241,13 @@ impl TestNodes {
             sleep(pause).await;
             cut(false);
         }
+        self.delay_calls(None);
     }
 
     /// Drops the calls of one node to one other for a while, again and again. So answers get lost, and mostly the leaders stay.
+    /// Some calls also arrive late or twice.
     pub async fn disturb_calls(&self, until: Instant) {
+        self.delay_calls(Some(SOME_DELAYS));
         let node = || usize::try_from(self.random.below(3)).unwrap();
         while Instant::now() < until {
             let (from, to) = (node(), node());
@@ -243,6 +256,7 @@ impl TestNodes {
             self.cut_calls(from, to, false);
             sleep(Duration::from_millis(self.random.below(600))).await;
         }
+        self.delay_calls(None);
     }
 
     /// Gives a group other voters, by the catalog.

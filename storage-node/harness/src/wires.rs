@@ -28,9 +28,45 @@ pub(super) struct Wires {
     pub(super) listeners: Mutex<BTreeMap<String, Listener>>,
     pub(super) networks: Networks,
     pub(super) raft_calls: AtomicU64,
+    /// `None` while no message is delayed or copied.
+    pub(super) delays: Mutex<Option<Delays>>,
     cut_off: Mutex<BTreeSet<NodeId>>,
     /// Calls that get no answer: from, to.
     cut_calls: Mutex<BTreeSet<(NodeId, NodeId)>>,
+}
+
+/// How the network delays and copies calls, as a proxy between the nodes may.
+#[derive(Debug, Clone, Copy)]
+pub struct Delays {
+    /// One call in so many is affected.
+    pub one_in: u64,
+    /// The longest delay.
+    pub max: Duration,
+}
+
+/// What becomes of one call. A late call arrives whether or not its caller still waits or runs.
+#[derive(Clone, Copy)]
+enum Fate {
+    OnTime,
+    /// The caller's connection stays open.
+    Late(Duration),
+    /// The caller's connection closes at once.
+    LateAfterClose(Duration),
+    /// It arrives on time, and again later.
+    LateCopy(Duration),
+    /// It arrives twice at once, and the caller gets the second answer.
+    EarlyCopy,
+}
+
+/// A call on its way.
+#[derive(Clone)]
+struct InFlight {
+    wires: Arc<Wires>,
+    from: NodeId,
+    machine: String,
+    /// `None` if it goes straight to the node with the id.
+    address: Option<String>,
+    call: (NodeId, Service, Bytes),
 }
 
 /// The process at an address.
@@ -151,6 +187,47 @@ impl Wires {
     }
 }
 
+impl InFlight {
+    /// Has the receiver answer. It never returns if the receiver is cut off or gone.
+    async fn arrive(self) -> Result<Bytes, RpcError> {
+        let Self { wires, from, machine, address, call } = self;
+        let serving = wires.serving.lock().get(&call.0).cloned();
+        match (address, serving) {
+            _ if !wires.connects(from, call.0) => pending().await,
+            (Some(address), _) => wires.call_address(&machine, &address, call).await,
+            (None, Some(node)) => deliver(node, None, call).await,
+            (None, None) => pending().await,
+        }
+    }
+
+    /// Arrives after `delay`, also if the returned future is dropped.
+    fn arrive_after(self, delay: Duration) -> impl Future<Output = Result<Bytes, RpcError>> {
+        #[expect(clippy::disallowed_methods, reason = "the network outlives all processes")]
+        let arrival = tokio::spawn(async move {
+            sleep(delay).await;
+            self.arrive().await
+        });
+        async { arrival.await.unwrap() }
+    }
+}
+
+impl Wire {
+    fn draw_fate(&self) -> Fate {
+        let delays = *self.wires.delays.lock();
+        let Some(delays) = delays.filter(|delays| self.random.below(delays.one_in) == 0) else {
+            return Fate::OnTime;
+        };
+        // Short delays fall between the steps of one request, and long ones after its end.
+        let delay = self.random.jitter(delays.max / (1 << self.random.below(8)));
+        match self.random.below(4) {
+            0 => Fate::Late(delay),
+            1 => Fate::LateAfterClose(delay),
+            2 => Fate::LateCopy(delay),
+            _ => Fate::EarlyCopy,
+        }
+    }
+}
+
 impl Transport for Wire {
     fn call(
         &self,
@@ -165,19 +242,34 @@ impl Transport for Wire {
         wires.raft_calls.fetch_add(u64::from(service == Service::Raft), Ordering::Relaxed);
         let travel = || self.travel + self.random.jitter(self.travel * 8);
         let (there, back) = (travel(), travel());
+        let fate = self.draw_fate();
         let lost = move || TransportError::Lost { to, reason: "cut off".to_owned() };
-        let (machine, address) =
-            (self.machine.clone(), self.book.as_ref().map(|book| book.get(to).unwrap_or_default()));
+        let call = InFlight {
+            wires: Arc::clone(&wires),
+            from,
+            machine: self.machine.clone(),
+            address: self.book.as_ref().map(|book| book.get(to).unwrap_or_default()),
+            call: (to, service, payload),
+        };
         Box::pin(async move {
             let answered = async {
                 sleep(there).await;
-                let (serving, call) =
-                    (wires.serving.lock().get(&to).cloned(), (to, service, payload));
-                let answer = match (address, serving) {
-                    _ if !is_sent || !wires.connects(from, to) => pending().await,
-                    (Some(address), _) => wires.call_address(&machine, &address, call).await,
-                    (None, Some(node)) => deliver(node, None, call).await,
-                    (None, None) => pending().await,
+                let answer = match fate {
+                    _ if !is_sent => pending().await,
+                    Fate::OnTime => call.arrive().await,
+                    Fate::Late(delay) => call.arrive_after(delay).await,
+                    Fate::LateAfterClose(delay) => {
+                        drop(call.arrive_after(delay));
+                        return Err(lost());
+                    }
+                    Fate::LateCopy(delay) => {
+                        drop(call.clone().arrive_after(delay));
+                        call.arrive().await
+                    }
+                    Fate::EarlyCopy => {
+                        drop(call.clone().arrive().await);
+                        call.arrive().await
+                    }
                 };
                 record(to, from, answer.as_deref().unwrap_or_default());
                 sleep(back).await;

@@ -142,7 +142,8 @@ fn a_repeated_write_gets_its_old_item_and_the_key_goes_with_its_table() {
         };
         for _ in 0..2 {
             let leader = nodes.leader_of(partition.group_id).unwrap();
-            let outcome = leader.items.write_for_router(message.clone()).await.unwrap();
+            let written = leader.items.write_for_router(message.clone()).await.unwrap();
+            let outcome = written.into_outcome().unwrap();
             assert!(decode_attributes(&outcome.attributes.unwrap()).unwrap().contains_key("v"));
         }
         let body = Bytes::from_static(br#"{"TableName":"orders"}"#);

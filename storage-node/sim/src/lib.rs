@@ -10,6 +10,7 @@ mod auto_scaling;
 mod backups;
 mod contention;
 mod encryption;
+mod finality;
 mod global;
 mod health;
 mod identities;

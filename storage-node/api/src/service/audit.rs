@@ -12,12 +12,14 @@ use super::Api;
 use crate::call::Checks;
 use crate::guard::PendingEvent;
 
-/// What a request leaves for the audit log, as far as it has come.
+/// What a request leaves for the audit log and the headers of its answer, as far as it has come.
 #[derive(Default)]
 pub(super) struct Trail {
     pub(super) requester: Option<Requester>,
     pub(super) body: Option<Bytes>,
     pub(super) checks: Checks,
+    /// See [`crate::call::SdkAttempt::is_repeated`].
+    pub(super) is_repeated: bool,
 }
 
 impl Api {
@@ -50,7 +52,7 @@ impl Api {
         result: Result<Bytes, ApiError>,
         request_id: &mut Option<HeaderValue>,
     ) {
-        let Trail { requester, body, checks } = trail;
+        let Trail { requester, body, checks, .. } = trail;
         let (category, read_only) = audit_class(operation);
         let error = checks.refusal.as_ref().or_else(|| result.as_ref().err());
         let error = error.map(|error| audit_failure(error, requester.is_some()));

@@ -9,7 +9,7 @@ use stator_replication::{GroupId, PartitionId, RequestId};
 use stator_table::keys::StorageId;
 use stator_table::{IndexUnits, ReturnValues};
 
-use super::Route;
+use super::{Refusal, Route};
 
 /// A write of one item.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub enum WriteMessageAction {
 }
 
 /// The answer to a write. A group also remembers it under the request id (`storage-node/group/src/outcome.rs`).
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct WriteOutcome {
     /// `Attributes`, as an item.
     pub attributes: Option<Bytes>,
@@ -67,6 +67,34 @@ pub struct WriteOutcome {
     pub units: f64,
     /// Write capacity units consumed by each index whose entry changed.
     pub index_units: Vec<IndexUnits>,
+}
+
+/// The outcome of a write that has succeeded, and which attempt has produced it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Written {
+    /// This attempt has changed the item, and the group remembers the request.
+    Changed(WriteOutcome),
+    /// The write changes nothing, so the group has not logged it.
+    Unchanged(WriteOutcome),
+    /// An earlier attempt took effect. `None` if the node no longer has the returned attributes.
+    Repeated(Option<WriteOutcome>),
+    /// Any of the above: a leader of release 0.5 does not say which. No node sends this variant.
+    Unspecified(WriteOutcome),
+}
+
+impl Written {
+    /// Returns the outcome alone.
+    ///
+    /// # Errors
+    /// [`Refusal::Unknown`] if it is gone.
+    pub fn into_outcome(self) -> Result<WriteOutcome, Refusal> {
+        match self {
+            Self::Changed(outcome) | Self::Unchanged(outcome) | Self::Unspecified(outcome) => {
+                Ok(outcome)
+            }
+            Self::Repeated(outcome) => outcome.ok_or(Refusal::Unknown),
+        }
+    }
 }
 
 /// Reads of items of one group.

@@ -7,6 +7,8 @@ use stator_admin_api::{BackupStoreStatus, GroupStatus, MoveStatus, NodeStatus};
 use stator_keys::MasterKeyId;
 use stator_replication::{GroupId, NodeId};
 
+use super::finality::ClockReading;
+
 /// What a node reports to another about itself and the groups that it leads, as JSON.
 ///
 /// Readers ignore members that they do not know and have defaults for those that are missing, so a member may be added at
@@ -40,6 +42,8 @@ pub struct NodeReport {
     pub clock_millis: Option<u64>,
     /// The node's wall time; `None` after an unconfirmed clock jump. Older versions do not report it.
     pub steady_millis: Option<u64>,
+    /// The clock by which it judges the stamps of requests. Release 0.5 takes no stamps.
+    pub stamp_clock: Option<ClockReading>,
     /// The node's view of its own health and of its peers. Older versions do not report it.
     pub vitals: Option<Vitals>,
     /// The ids of its master keys, the current one first.

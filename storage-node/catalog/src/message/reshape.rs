@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use stator_replication::{GroupId, PartitionId};
+use stator_replication::{GroupId, PartitionId, RequestId};
 use stator_table::change_log::ChangePosition;
 
 /// A request to the leader of a group.
@@ -37,6 +37,9 @@ pub enum ReshapeAsk {
     Adopt(ReshapeName, u64),
     /// To the group of the successor: list the next items that it has. Since format level 4.
     List(ReshapeName, Listing),
+    /// To the group of the successor: remember that these requests took effect, each with its
+    /// outcome. Release 0.5 refuses it.
+    Remember(ReshapeName, Vec<(RequestId, Bytes)>),
 }
 
 /// Asks a migration target which items it has in a range.
@@ -85,7 +88,7 @@ pub enum ReshapeAnswer {
     Lost,
     /// To `HandOver` and `Withdraw`: the sources have ended at this timestamp.
     Ended(u64),
-    /// To `Fill`, `Open` and `Adopt`. To `AwaitsCoordinator`: there is none.
+    /// To `Fill`, `Open`, `Adopt` and `Remember`. To `AwaitsCoordinator`: there is none.
     Done,
     /// To `List`: keys as the sources have them, each with the hash of its value. Empty at the end of the range.
     Listed(Vec<(Bytes, u64)>),

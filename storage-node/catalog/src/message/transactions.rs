@@ -76,10 +76,27 @@ pub struct RunMessage {
     pub deadline_millis: u32,
 }
 
+impl RunMessage {
+    /// Returns the id under which the coordinator's group logs the decision. Unlike `request_id`,
+    /// it is the same in all attempts of an SDK. It travels in a field that release 0.5 leaves zero.
+    pub fn call_id(&self) -> RequestId {
+        let given = self.actions.first().map(|action| action.write.request_id);
+        given.filter(|id| id.0 != 0).unwrap_or(self.request_id)
+    }
+
+    /// Sets [`Self::call_id`].
+    pub fn set_call_id(&mut self, id: RequestId) {
+        if let Some(first) = self.actions.first_mut() {
+            first.write.request_id = id;
+        }
+    }
+}
+
 /// One action of a transaction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ActionMessage {
-    /// The action in the form of a single write. Its request id is not used, and its deadline is [`Self::wait_millis`].
+    /// The action in the form of a single write. Its deadline is [`Self::wait_millis`]. Its request id
+    /// is unused, except for [`RunMessage::call_id`].
     pub write: WriteMessage,
     /// Only the condition is evaluated, and nothing is written.
     pub check_only: bool,

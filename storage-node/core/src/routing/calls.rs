@@ -9,6 +9,7 @@ use stator_catalog::message::archive::{
 };
 use stator_catalog::message::count::{CompareMessage, CountAnswer, CountMessage};
 use stator_catalog::message::figures::{Booking, CollectionMessage, FiguresAnswer, FiguresRequest};
+use stator_catalog::message::finality::{Finality, FinalizeMessage};
 use stator_catalog::message::global::{GlobalAnswer, GlobalMessage};
 use stator_catalog::message::load::{LoadAnswer, LoadMessage};
 use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeMessage};
@@ -105,6 +106,11 @@ calls! { |call, deadline_millis|
         to: GroupId::META,
         send: DataRequest::Control(Self { deadline_millis, ..call.clone() }),
         take: DataAnswer::Control(body) => body,
+    }
+    FinalizeMessage -> Finality {
+        to: call.group,
+        send: DataRequest::Finalize(Self { deadline_millis, ..call.clone() }),
+        take: DataAnswer::Finalized(finality) => finality,
     }
     Barrier -> u64 {
         to: GroupId::META,

@@ -1,6 +1,7 @@
 //! Reading and writing items.
 //!
-//! - [`mod@write`] sends a write to the leader of the item's partition, which carries it out. `write_many` does so for a batch.
+//! - `write_router` sends a write to the leader of the item's partition, and `write_many` does so
+//!   for a batch. The leader carries it out ([`mod@write`]).
 //!   In `write_round`, the writes that wait for one item share a log entry.
 //! - [`decide`] is the pure part of that: may the write happen, and what does it change? Transactions and expiry use it, too.
 //! - [`known`] is what the decision asks the leader.
@@ -33,6 +34,7 @@ pub mod write;
 mod write_many;
 pub mod write_message;
 mod write_round;
+mod write_router;
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Writing one item: PutItem, UpdateItem and DeleteItem, and each write of a batch.
 //!
-//! The router finds the item's partition and sends the write to the leader of its group. The leader does, in this order:
+//! The router finds the item's partition and sends the write to the leader of its group
+//! (`write_router.rs`). The leader does, in this order:
 //!
 //! 1. It takes the item's latch, so that nobody else writes the item meanwhile.
 //! 2. It looks whether the group has answered the same request before.
@@ -16,26 +17,26 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::Table;
-use stator_catalog::life::Need;
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
+use stator_catalog::message::{Refusal, WriteMessage, WriteOutcome, Written};
 use stator_catalog::rows::PartitionRow;
-use stator_core::Cluster;
-use stator_core::routing::{RouteError, Routed, deadline_in};
+use stator_core::routing::deadline_in;
 use stator_group::leader::round::{Proof, Round};
 use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_group::outcome::refused_before;
+use stator_group::requests::Earlier;
 use stator_model::error::{ApiError, Usage};
 use stator_model::key::PrimaryKey;
 use stator_model::value::AttributeValue;
-use stator_replication::{GroupId, RequestId};
-use stator_table::Image;
-use stator_table::WriteOperation;
+use stator_replication::RequestId;
 use stator_table::keys::StorageId;
+use stator_table::{Image, ReturnValues, WriteOperation};
 use stator_throughput::hot_keys::Access;
 use tokio::time::Instant;
 
 use super::Items;
 use super::decide::{Allowed, Asker, Refused, Verdict, Why, decide};
-use super::write_message::{from_message, to_message};
+use super::write_message::from_message;
+pub use super::write_router::Acknowledged;
 
 /// A write of one item, parsed, validated, and checked against the table's schema.
 #[derive(Debug)]
@@ -63,17 +64,6 @@ pub struct WriteTexts {
     pub values: Option<BTreeMap<String, AttributeValue>>,
 }
 
-/// A write on its way to the leader of the item's group.
-pub(super) struct RoutedWrite<'a> {
-    items: &'a Items,
-    write: &'a ItemWrite,
-    /// By the newest catalog that the router has seen.
-    table: Arc<Table>,
-    partition: PartitionRow,
-    /// Identifies the write in all its attempts, so that it takes effect at most once.
-    request_id: RequestId,
-}
-
 /// A write as the leader of the item's group gets it.
 pub(super) struct LedWrite<'a> {
     pub(super) table: &'a Arc<Table>,
@@ -86,8 +76,8 @@ pub(super) struct LedWrite<'a> {
 
 /// What the leader has made of a write, under its item's latch.
 pub(super) enum Evaluation {
-    /// The outcome that the group remembers from an earlier attempt.
-    Repeated(WriteOutcome),
+    /// An earlier attempt has succeeded. See [`Earlier::Succeeded`].
+    Repeated(Option<WriteOutcome>),
     Unchanged(Unchanged),
     /// The change to log, and the outcome as the group will remember it.
     Changed(Entry, Unconfirmed<WriteOutcome>),
@@ -109,76 +99,8 @@ impl Unchanged {
 }
 
 impl Items {
-    /// Writes one item.
-    ///
-    /// # Errors
-    /// The caller's error, or a 500 at the deadline: the outcome is then unknown.
-    ///
-    /// # Cancel safety
-    /// A write that reached the log runs to its end even if the future is dropped.
-    pub async fn write(
-        &self,
-        write: &ItemWrite,
-        deadline: Instant,
-    ) -> Result<WriteOutcome, ApiError> {
-        self.await_disks([write], deadline).await?;
-        let routed = self
-            .route_write(write, Arc::clone(&write.table), self.cluster.request_id(), deadline)
-            .await?;
-        let outcome = self.write_routed(routed, false, deadline).await?;
-        self.charge_disks(write, outcome.units);
-        Ok(outcome)
-    }
-
-    /// Sends a write until it has a result. `is_unknown` says whether an earlier attempt on this route may have been executed.
-    pub(super) async fn write_routed(
-        &self,
-        mut routed: RoutedWrite<'_>,
-        mut is_unknown: bool,
-        deadline: Instant,
-    ) -> Result<WriteOutcome, ApiError> {
-        loop {
-            match self.cluster.route_on(&routed, deadline, &mut is_unknown).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => {
-                    let table = self.cluster.renewed(&routed.table, deadline).await?;
-                    let (write, request_id) = (routed.write, routed.request_id);
-                    let renewed = self.route_write(write, table, request_id, deadline).await?;
-                    (routed.table, routed.partition, is_unknown) =
-                        (renewed.table, renewed.partition, false);
-                }
-            }
-        }
-    }
-
-    /// Finds the partition of a write, in a newer version of `table` if that one does not serve it.
-    async fn route_write<'a>(
-        &'a self,
-        write: &'a ItemWrite,
-        mut table: Arc<Table>,
-        request_id: RequestId,
-        deadline: Instant,
-    ) -> Result<RoutedWrite<'a>, ApiError> {
-        let need = Need::of_write(&write.operation);
-        if table.check_serves(need).is_err() {
-            table = self.cluster.reconsider(&table, need, deadline).await?;
-        }
-        self.routed(write, table, request_id)
-    }
-
-    pub(super) fn routed<'a>(
-        &'a self,
-        write: &'a ItemWrite,
-        table: Arc<Table>,
-        request_id: RequestId,
-    ) -> Result<RoutedWrite<'a>, ApiError> {
-        let partition = table.partition_for(&write.key)?.clone();
-        Ok(RoutedWrite { items: self, write, table, partition, request_id })
-    }
-
     /// A write that another node's router sent here.
-    pub async fn write_for_router(&self, message: WriteMessage) -> Result<WriteOutcome, Refusal> {
+    pub async fn write_for_router(&self, message: WriteMessage) -> Result<Written, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
         let (table, partition) =
             match self.cluster.resolve_route(&message.table, message.route, deadline).await {
@@ -205,11 +127,32 @@ impl Items {
         &self,
         message: &WriteMessage,
         deadline: Instant,
-    ) -> Result<WriteOutcome, Refusal> {
+    ) -> Result<Written, Refusal> {
         let local = self.cluster.local_group(message.route.group_id)?;
         local.replica.read_index(deadline).await?;
-        let first = local.lead()?.repeated(message.request_id)?.ok_or(Refusal::StaleRoute)?;
-        self.opened(message.route.storage_id, message.request_id, first)
+        let Some(Earlier::Succeeded(first)) = local.lead()?.earlier(message.request_id)? else {
+            return Err(Refusal::StaleRoute);
+        };
+        self.repeated(message.route.storage_id, message.request_id, message.return_values, first)
+    }
+
+    /// Returns the answer to a write whose earlier attempt has succeeded with the outcome `first`.
+    /// A write that asks for no attributes does not need that outcome.
+    pub(super) fn repeated(
+        &self,
+        table: StorageId,
+        request_id: RequestId,
+        asked: ReturnValues,
+        first: Option<WriteOutcome>,
+    ) -> Result<Written, Refusal> {
+        Ok(Written::Repeated(match first {
+            // A cache may have asked for attributes in the first attempt.
+            first if asked == ReturnValues::None => {
+                Some(WriteOutcome { attributes: None, ..first.unwrap_or_default() })
+            }
+            Some(first) => Some(self.opened(table, request_id, first)?),
+            None => None,
+        }))
     }
 
     /// Decrypts an outcome that the group remembers. The write has taken effect, so no failure may claim otherwise.
@@ -227,11 +170,11 @@ impl Items {
     }
 
     /// Carries out a write as the leader of the item's group, in the steps that the module's comment lists.
-    async fn write_as_leader(
+    pub(super) async fn write_as_leader(
         &self,
         write: LedWrite<'_>,
         deadline: Instant,
-    ) -> Result<WriteOutcome, Refusal> {
+    ) -> Result<Written, Refusal> {
         let local = self.cluster.local_group(write.partition.group_id)?;
         self.await_collection(write.table, write.partition, &write.key, deadline).await?;
         let latch = match local.latches.try_lock(&write.key) {
@@ -242,17 +185,20 @@ impl Items {
             None => local.latch(&write.key, deadline).await?,
         };
         let leader = local.lead()?;
-        let outcome = match self.evaluate(&leader, &write, None)? {
-            Evaluation::Repeated(first) => first,
+        let table = write.table.storage_id();
+        match self.evaluate(&leader, &write, None)? {
+            Evaluation::Repeated(first) => {
+                self.repeated(table, write.request_id, write.operation.return_values, first)
+            }
             Evaluation::Changed(entry, outcome) => {
-                leader.log(entry, outcome, latch, deadline).await?
+                let outcome = leader.log(entry, outcome, latch, deadline).await?;
+                self.opened(table, write.request_id, outcome).map(Written::Changed)
             }
             Evaluation::Unchanged(unchanged) => {
                 drop(latch);
-                return self.answer_unchanged(&write, unchanged, leader.into(), deadline).await;
+                self.answer_unchanged(&write, unchanged, leader.into(), deadline).await
             }
-        };
-        self.opened(write.table.storage_id(), write.request_id, outcome)
+        }
     }
 
     /// Decides a write on the item as it is after `round`, and charges the table for a change. The caller holds the item's latch.
@@ -263,13 +209,17 @@ impl Items {
         round: Option<&Round<'_>>,
     ) -> Result<Evaluation, Refusal> {
         let &LedWrite { table, partition, ref key, request_id, operation } = write;
-        if let Some(first) = leader.repeated(request_id)? {
-            return Ok(Evaluation::Repeated(first));
-        }
+        // After a refusal that is final, the write is decided again only to find its error.
+        let was_refused = match leader.earlier(request_id)? {
+            Some(Earlier::Succeeded(first)) => return Ok(Evaluation::Repeated(first)),
+            Some(Earlier::Refused) => true,
+            None => false,
+        };
         let known = self.known(leader, table, partition, key)?.after(round);
         let verdict = decide(Asker::Client, operation, key, &known)?;
         let Allowed { led, old, mutation, entry, units, index_units, attributes } =
             match self.within_collection_limit(leader, verdict, round)? {
+                Verdict::Allowed(_) if was_refused => return Err(Refusal::api(&refused_before())),
                 Verdict::Allowed(allowed) => allowed,
                 Verdict::Refused(Refused { why, error, units }) => {
                     if units > 0.0 {
@@ -327,52 +277,11 @@ impl Items {
         Unchanged { answer, units }: Unchanged,
         proof: Proof,
         deadline: Instant,
-    ) -> Result<WriteOutcome, Refusal> {
+    ) -> Result<Written, Refusal> {
         let answer = proof.confirm(answer, deadline).await?;
         if units > 0.0 {
             self.throughput.charge(write.table, Usage::Write, write.partition.partition_id, units);
         }
-        answer.map_err(|error| Refusal::api(&error))
-    }
-}
-
-impl RoutedWrite<'_> {
-    pub(super) fn message(&self, deadline_millis: u32) -> WriteMessage {
-        let message = to_message(self.write, &self.table, &self.partition);
-        WriteMessage { request_id: self.request_id, deadline_millis, ..message }
-    }
-}
-
-impl Routed for RoutedWrite<'_> {
-    type Output = WriteOutcome;
-
-    fn group(&self) -> GroupId {
-        self.partition.group_id
-    }
-
-    fn tables(&self) -> Vec<StorageId> {
-        vec![self.table.storage_id()]
-    }
-
-    async fn local(&self, _: &Cluster, deadline: Instant) -> Result<WriteOutcome, Refusal> {
-        let write = LedWrite {
-            table: &self.table,
-            partition: &self.partition,
-            key: Bytes::from(self.table.stored_key(&self.partition, &self.write.key)),
-            request_id: self.request_id,
-            operation: &self.write.operation,
-        };
-        self.items.write_as_leader(write, deadline).await
-    }
-
-    fn request(&self, deadline_millis: u32) -> DataRequest {
-        DataRequest::Write(self.message(deadline_millis))
-    }
-
-    fn output(&self, answer: DataAnswer) -> Option<WriteOutcome> {
-        match answer {
-            DataAnswer::Written(outcome) => Some(outcome),
-            _ => None,
-        }
+        answer.map(Written::Unchanged).map_err(|error| Refusal::api(&error))
     }
 }

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use futures::future::{join, join_all};
 use stator_catalog::life::Need;
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, WriteOutcome};
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, Written};
 use stator_core::routing::Routed;
+use stator_core::routing::finality::{EarlierAttempts, NamedCall, WriteError};
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
@@ -18,13 +19,14 @@ use stator_table::WriteAction;
 use tokio::time::Instant;
 
 use super::Items;
-use super::write::{ItemWrite, RoutedWrite};
+use super::write::ItemWrite;
+use super::write_router::{Acknowledged, RoutedWrite};
 
 /// The most bytes of items in one message. Larger items gain nothing from sharing one, and would hold up a slow link.
 const MESSAGE_SIZE_BYTES_MAX: usize = 64 << 10;
 
 /// A result, and the place of its write in the batch.
-type Placed = (usize, Result<WriteOutcome, ApiError>);
+type Placed = (usize, Result<Written, WriteError>);
 
 /// The writes for one node.
 #[derive(Default)]
@@ -41,16 +43,18 @@ impl Items {
     #[boxed]
     pub async fn write_many(
         &self,
+        call: Option<NamedCall>,
         writes: &[&ItemWrite],
         deadline: Instant,
-    ) -> Vec<Result<WriteOutcome, ApiError>> {
+    ) -> Vec<Result<Acknowledged, WriteError>> {
         if let Err(error) = self.await_disks(writes.iter().copied(), deadline).await {
-            return writes.iter().map(|_| Err(error.clone())).collect();
+            return writes.iter().map(|_| Err(WriteError::Final(error.clone()))).collect();
         }
         let may_share = self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES;
         let (mut by_node, mut alone) = (BTreeMap::<NodeId, Together<'_>>::new(), Vec::new());
         for (place, write) in writes.iter().copied().enumerate() {
-            let Some((node, routed)) = may_share.then(|| self.for_other_node(write)).flatten()
+            let Some((node, routed)) =
+                may_share.then(|| self.for_other_node(call, write)).flatten()
             else {
                 alone.push((place, write));
                 continue;
@@ -64,17 +68,18 @@ impl Items {
             }
         }
         let shared = by_node.into_iter().filter(|(_, together)| !together.writes.is_empty());
-        let shared =
-            join_all(shared.map(|(node, together)| self.forward(node, together, deadline)));
+        let earlier = EarlierAttempts::of(call);
+        let shared = join_all(
+            shared.map(|(node, together)| self.forward(node, together, earlier, deadline)),
+        );
         let alone = alone
             .into_iter()
-            .map(async |(place, write)| (place, self.write(write, deadline).await));
+            .map(async |(place, write)| (place, self.write_for(call, write, deadline).await));
         let (shared, mut results) = join(shared, join_all(alone)).await;
         for (place, result) in shared.into_iter().flatten() {
-            if let Some((write, outcome)) = writes.get(place).zip(result.as_ref().ok()) {
-                self.charge_disks(write, outcome.units);
-            }
-            results.push((place, result));
+            let write = writes.get(place).expect("each result has the place of a write");
+            results
+                .push((place, result.and_then(|written| self.acknowledge(call, write, written))));
         }
         results.sort_unstable_by_key(|(place, _)| *place);
         results.into_iter().map(|(_, result)| result).collect()
@@ -85,37 +90,55 @@ impl Items {
     pub async fn write_many_for_router(
         &self,
         messages: Vec<WriteMessage>,
-    ) -> Vec<Result<WriteOutcome, Refusal>> {
+    ) -> Vec<Result<Written, Refusal>> {
         join_all(messages.into_iter().map(|message| self.write_for_router(message))).await
     }
 
     /// Routes a write whose leader is known, and is another node.
-    fn for_other_node<'a>(&'a self, write: &'a ItemWrite) -> Option<(NodeId, RoutedWrite<'a>)> {
+    fn for_other_node<'a>(
+        &'a self,
+        call: Option<NamedCall>,
+        write: &'a ItemWrite,
+    ) -> Option<(NodeId, RoutedWrite<'a>)> {
         write.table.check_serves(Need::of_write(&write.operation)).ok()?;
         let group = write.table.partition_for(&write.key).ok()?.group_id;
         let node = self.cluster.other_leader(group)?;
-        Some((node, self.routed(write, write.table.clone(), self.cluster.request_id()).ok()?))
+        Some((node, self.routed(call, write).ok()?))
     }
 
     async fn forward(
         &self,
         node: NodeId,
         together: Together<'_>,
+        earlier: EarlierAttempts,
         deadline: Instant,
     ) -> Vec<Placed> {
         let answers = self.cluster.ask_once(&together, node, deadline).await;
         let answers = answers.unwrap_or_else(|refusal| vec![Err(refusal); together.writes.len()]);
         let (mut results, mut again) = (Vec::with_capacity(answers.len()), Vec::new());
-        for ((place, routed), answer) in together.writes.into_iter().zip(answers) {
-            match answer {
-                Ok(outcome) => results.push((place, Ok(outcome))),
-                Err(Refusal::Api { status, body }) => {
-                    results.push((place, Err(ApiError::from_json_body(status, &body))))
+        let is_first = earlier == EarlierAttempts::None;
+        for ((place, mut routed), answer) in together.writes.into_iter().zip(answers) {
+            let earlier = match answer {
+                Ok(written @ (Written::Changed(_) | Written::Repeated(_))) => {
+                    results.push((place, Ok(written)));
+                    continue;
                 }
-                Err(refusal) => again.push(async move {
-                    (place, self.write_routed(routed, refusal == Refusal::Unknown, deadline).await)
-                }),
-            }
+                Ok(written) if is_first => {
+                    results.push((place, Ok(written)));
+                    continue;
+                }
+                Err(Refusal::Api { status, body }) if is_first => {
+                    let error = ApiError::from_json_body(status, &body);
+                    results.push((place, Err(WriteError::Final(error))));
+                    continue;
+                }
+                Err(Refusal::Unknown) => EarlierAttempts::Unanswered,
+                // There is no answer yet, or it is not final.
+                Ok(_) | Err(_) => earlier,
+            };
+            again.push(async move {
+                (place, self.cluster.write_finally(&mut routed, earlier, deadline).await)
+            });
         }
         results.extend(join_all(again).await);
         results
@@ -130,7 +153,7 @@ fn size_bytes(write: &ItemWrite) -> usize {
 }
 
 impl Routed for Together<'_> {
-    type Output = Vec<Result<WriteOutcome, Refusal>>;
+    type Output = Vec<Result<Written, Refusal>>;
 
     /// A silent node loses all its groups at about the same time, so the router watches only the first.
     fn group(&self) -> GroupId {
@@ -144,9 +167,13 @@ impl Routed for Together<'_> {
     }
 
     fn output(&self, answer: DataAnswer) -> Option<Self::Output> {
-        match answer {
-            DataAnswer::EachWritten(results) if results.len() == self.writes.len() => Some(results),
-            _ => None,
-        }
+        let results = match answer {
+            DataAnswer::WroteEach(results) => results,
+            DataAnswer::EachWritten(results) => {
+                results.into_iter().map(|result| result.map(Written::Unspecified)).collect()
+            }
+            _ => return None,
+        };
+        (results.len() == self.writes.len()).then_some(results)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use stator_catalog::Table;
-use stator_catalog::message::{Refusal, WriteOutcome};
+use stator_catalog::message::{Refusal, WriteOutcome, Written};
 use stator_catalog::rows::PartitionRow;
 use stator_group::LocalGroup;
 use stator_group::latch::Latch;
@@ -34,8 +34,8 @@ pub(super) struct WaitingWrite {
 
 /// What a round has made of a write.
 enum Reply {
-    /// The outcome that the group remembers from an earlier attempt.
-    Repeated(WriteOutcome),
+    /// An earlier attempt has succeeded, with this outcome if the node still has it.
+    Repeated(Option<WriteOutcome>),
     Unchanged(Unchanged),
     /// The round has the write's change.
     Changed(Unconfirmed<WriteOutcome>),
@@ -51,7 +51,7 @@ impl Items {
         local: &Arc<LocalGroup>,
         write: &LedWrite<'_>,
         deadline: Instant,
-    ) -> Result<WriteOutcome, Refusal> {
+    ) -> Result<Written, Refusal> {
         let (reply, mut replied) = oneshot::channel();
         let waiting = WaitingWrite {
             table: Arc::clone(write.table),
@@ -80,14 +80,19 @@ impl Items {
             break replied.await;
         };
         let (reply, proof) = replied.map_err(|_| Refusal::Unknown)?;
-        let outcome = match reply? {
-            Reply::Repeated(first) => first,
-            Reply::Changed(outcome) => proof.applied(outcome, deadline).await?,
-            Reply::Unchanged(unchanged) => {
-                return self.answer_unchanged(write, unchanged, proof, deadline).await;
+        let table = write.table.storage_id();
+        match reply? {
+            Reply::Repeated(first) => {
+                self.repeated(table, write.request_id, write.operation.return_values, first)
             }
-        };
-        self.opened(write.table.storage_id(), write.request_id, outcome)
+            Reply::Changed(outcome) => {
+                let outcome = proof.applied(outcome, deadline).await?;
+                self.opened(table, write.request_id, outcome).map(Written::Changed)
+            }
+            Reply::Unchanged(unchanged) => {
+                self.answer_unchanged(write, unchanged, proof, deadline).await
+            }
+        }
     }
 
     /// Evaluates the oldest waiting writes of the item under `key`, logs their changes, and replies to them.

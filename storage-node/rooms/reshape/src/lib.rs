@@ -11,7 +11,8 @@
 //!
 //! 1. *Preparing.* The leader of the sources sends the items to the new group, which logs them
 //!    under the successor's prefix (`source.rs`). It sends again the keys that clients write
-//!    meanwhile (`storage-node/group/src/migration.rs`).
+//!    meanwhile (`storage-node/group/src/migration.rs`). The ids of recent requests follow
+//!    (`requests.rs`).
 //! 2. *Handing over.* The catalog permits the hand-over. The leader of the sources stops new
 //!    writes, and waits until no transaction has a lock and no change waits for an index. It sends
 //!    the rest, and logs that the sources have ended. **That entry decides.** Writes wait
@@ -37,6 +38,7 @@ pub mod metrics;
 pub mod plan;
 mod recount;
 mod report;
+mod requests;
 mod resume;
 mod source;
 mod survey;
@@ -151,6 +153,9 @@ impl Reshaper {
                 }
                 ReshapeAsk::List(name, listing) => {
                     self.list_target(&leader, name, listing, deadline).await
+                }
+                ReshapeAsk::Remember(name, requests) => {
+                    self.remember_in_target(&leader, name, requests, deadline).await
                 }
                 ReshapeAsk::AwaitsCoordinator(group) => {
                     // That fails if a lock cannot be read.

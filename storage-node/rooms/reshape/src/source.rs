@@ -90,7 +90,7 @@ impl Reshaper {
         leader.local.settle_writes(deadline).await?;
         let (reshape, term, id) =
             (reshape.row.id(), leader.term(), self.cluster.random.below(u64::MAX));
-        let migration = Migration { reshape, term, id, batches: 0, unsent };
+        let migration = Migration { reshape, term, id, batches: 0, unsent, requests_from: 0 };
         Ok(if self.cluster.format_level() >= FormatLevel::PARTITION_ROWS {
             resuming(migration)
         } else {
@@ -121,11 +121,12 @@ impl Reshaper {
                     sent => sent?,
                 }
             }
-            if migration.unsent.is_nearly_done() {
+            let has_items = migration.unsent.is_nearly_done();
+            if has_items && self.send_requests(reshape, target, migration, deadline).await? {
                 return Ok(ReshapeAnswer::Ready);
             }
             if Instant::now() >= until {
-                return Ok(if was_scanning {
+                return Ok(if was_scanning || has_items {
                     ReshapeAnswer::Copying
                 } else {
                     ReshapeAnswer::NotYet
@@ -260,9 +261,11 @@ impl Reshaper {
                 return Err(Refusal::NotExecuted);
             }
             if migration.unsent.left() == Some(0) {
-                return Ok(marks);
+                break;
             }
         }
+        while !self.send_requests(reshape, target, migration, until).await? {}
+        Ok(marks)
     }
 
     /// Answers whether the sources have ended, as their confirmed leader.

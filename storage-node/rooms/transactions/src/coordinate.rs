@@ -11,6 +11,7 @@ use stator_catalog::message::transactions::{
 use stator_engine::Keyspace;
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
+use stator_group::outcome::Decision;
 use stator_group::transaction_rows::{
     RecordRow, commit_hlc, decode, lock_write, record_key, record_writes,
 };
@@ -141,13 +142,17 @@ impl Transactions {
         assert_eq!(asked.len(), groups.len(), "a transaction commits only with all its locks");
         let hlc = commit_hlc(locked.into_iter(), local.replica.next_hlc());
         let record = self.record_row(message, attempt, hlc, &groups, charges);
-        match self.log_record(&leader, registration, &record, Changes::default(), ()).await {
+        let changes = Changes::default();
+        match self.log_record(message, &leader, registration, &record, changes, ()).await {
             Ok(()) => {}
             // Whoever asks next sees whether it was decided.
             Err(Refusal::Unknown) => return Err(Refusal::Unknown),
-            Err(_) => {
+            Err(refusal) => {
                 self.abort(attempt, &groups).await;
-                return Err(Refusal::NotExecuted);
+                return Err(match refusal {
+                    Refusal::Api { .. } => refusal,
+                    _ => Refusal::NotExecuted,
+                });
             }
         }
         self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN).await?;
@@ -207,7 +212,7 @@ impl Transactions {
         let charges: Vec<Charge> = decided.iter().map(|one| one.charge.clone()).collect();
         let record = self.record_row(message, attempt, hlc, groups, charges);
         let guard = local.lock_guard(items_of(&decided), latches);
-        self.log_record(leader, registration, &record, changes, guard).await?;
+        self.log_record(message, leader, registration, &record, changes, guard).await?;
         Ok(Some(TransactWritten { replayed: false, charges: record.charges }))
     }
 
@@ -231,9 +236,11 @@ impl Transactions {
         }
     }
 
-    /// Logs the decision, with whatever else the same command writes.
+    /// Logs the decision, with whatever else the same command writes. Replicas skip the command if
+    /// a router has made a refusal of the same call final.
     async fn log_record<G: Send + 'static>(
         &self,
+        message: &RunMessage,
         leader: &Leader,
         registration: &Arc<Registration>,
         record: &RecordRow,
@@ -245,10 +252,15 @@ impl Transactions {
         for write in record_writes(replica.id(), record) {
             changes.add_row(write);
         }
-        let entry = Entry { hlc: Some(Hlc(record.hlc)), ..Entry::new(LogTarget::GROUP, changes) };
+        let entry = Entry {
+            request_id: Some(message.call_id()),
+            hlc: Some(Hlc(record.hlc)),
+            ..Entry::new(LogTarget::GROUP, changes)
+        };
         // The attempt counts as running until the log has settled it.
         let held = (guard, Arc::clone(registration));
-        leader.log(entry, Unconfirmed::new(()), held, Instant::now() + DECIDE_WITHIN).await
+        let deadline = Instant::now() + DECIDE_WITHIN;
+        leader.log(entry, Unconfirmed::new(Decision), held, deadline).await.map(drop)
     }
 
     /// Returns the error of an inaccessible key in place of `refusal`, if a table of the transaction has one.

@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use stator_catalog::Table;
 use stator_catalog::life::Need;
+use stator_catalog::message::finality::FinalizeMessage;
 use stator_catalog::message::transactions::{
     ActionMessage, RunMessage, TransactWritten, TransactionAnswer, TransactionRequest,
 };
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal};
 use stator_core::Cluster;
+use stator_core::routing::finality::{ClientWrite, EarlierAttempts, NamedCall};
 use stator_core::routing::{RouteError, Routed};
 use stator_items::write_message::to_message;
 use stator_kit::task::boxed;
 use stator_model::capacity::write_units;
 use stator_model::error::ApiError;
-use stator_replication::GroupId;
+use stator_replication::{GroupId, RequestId};
 use stator_table::keys::StorageId;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -31,68 +34,47 @@ impl Transactions {
     ///
     /// # Cancel safety
     /// A transaction that reached its coordinator runs to its end even if the future is dropped.
-    #[boxed]
     pub async fn transact_write(
         &self,
         request: &TransactWrite,
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
+        self.transact_write_for(None, request, deadline).await
+    }
+
+    /// As [`Self::transact_write`]. The name of a `call` serves as the token if there is none.
+    #[boxed]
+    pub async fn transact_write_for(
+        &self,
+        call: Option<NamedCall>,
+        request: &TransactWrite,
+        deadline: Instant,
+    ) -> Result<TransactWritten, ApiError> {
         let writes = || request.actions.iter().map(|action| &action.write);
         self.items.await_disks(writes(), deadline).await?;
-        let mut request_id = self.cluster.request_id();
-        let (mut record, fingerprint) = match &request.token {
-            Some(token) => (record_of_token(&token.token), token.fingerprint),
-            None => (request_id.0, 0),
+        let request_id = self.cluster.request_id();
+        let named = call.map(|call| call.request_id(b"transaction"));
+        let token = match &request.token {
+            Some(token) => Some((record_of_token(&token.token), token.fingerprint)),
+            None => named.map(|id| (id.0, 0)),
         };
-        let mut tables: Vec<Arc<Table>> =
-            request.actions.iter().map(|action| Arc::clone(&action.write.table)).collect();
-        // The same for all attempts, even if items move: only this group knows whether an earlier one has happened.
-        let mut coordinator = request.token.as_ref().and_then(|_| self.group_of_token(record));
-        let mut unknown = false;
-        loop {
-            // After an attempt with an unknown outcome, only the coordinator can refuse.
-            for (action, table) in request.actions.iter().zip(&mut tables).filter(|_| !unknown) {
-                let need = Need::of_write(&action.write.operation);
-                if table.check_serves(need).is_err() {
-                    *table = self.cluster.reconsider(table, need, deadline).await?;
-                }
-            }
-            let actions = messages(&request.actions, &tables)?;
-            // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
-            if !unknown
-                && coordinator.is_some_and(|id| self.cluster.catalog.current().ending.contains(&id))
-            {
-                // The attempts of one record are ordered by the terms of one group.
-                request_id = self.cluster.request_id();
-                (record, coordinator) = (request_id.0, None);
-            }
-            coordinator =
-                coordinator.or_else(|| actions.first().map(|action| action.write.route.group_id));
-            let message = Arc::new(RunMessage {
-                request_id,
-                record,
-                fingerprint,
-                coordinator: coordinator.unwrap_or(GroupId::META),
-                actions,
-                deadline_millis: 0,
-            });
-            let routed = RoutedRun { transactions: self, message };
-            match Box::pin(self.cluster.route_on(&routed, deadline, &mut unknown)).await {
-                Ok(written) => {
-                    for (write, charge) in writes().zip(&written.charges) {
-                        self.items.charge_disks(write, write_units(charge.size_bytes as usize, 0));
-                    }
-                    return Ok(written);
-                }
-                Err(RouteError::Api(error)) => return Err(error),
-                Err(RouteError::Stale) => {
-                    let mut renewed = BTreeMap::new();
-                    for table in &mut tables {
-                        *table = self.cluster.renewed_once(&mut renewed, table, deadline).await?;
-                    }
-                }
-            }
+        let (record, fingerprint) = token.unwrap_or((request_id.0, 0));
+        let mut transaction = ClientTransaction {
+            transactions: self,
+            request,
+            tables: writes().map(|write| Arc::clone(&write.table)).collect(),
+            request_id,
+            call_id: named.unwrap_or(request_id),
+            record,
+            fingerprint,
+            coordinator: token.and_then(|_| self.group_of_token(record)),
+        };
+        let earlier = EarlierAttempts::of(call);
+        let written = self.cluster.write_finally(&mut transaction, earlier, deadline).await?;
+        for (write, charge) in writes().zip(&written.charges) {
+            self.items.charge_disks(write, write_units(charge.size_bytes as usize, 0));
         }
+        Ok(written)
     }
 
     /// The group that coordinates transactions with a token. It does not depend on their items, so a repeated request finds
@@ -105,6 +87,101 @@ impl Transactions {
             bytes.extend_from_slice(&group.0.to_be_bytes());
             xxh3_64(&bytes)
         })
+    }
+}
+
+/// A client's transaction, through all attempts of this router.
+struct ClientTransaction<'a> {
+    transactions: &'a Transactions,
+    request: &'a TransactWrite,
+    /// The table of each action, by the newest catalog that the router has seen.
+    tables: Vec<Arc<Table>>,
+    /// This field and the next three are as in [`RunMessage`].
+    request_id: RequestId,
+    call_id: RequestId,
+    record: u128,
+    fingerprint: u128,
+    /// The same for all attempts, even if items move: only this group knows whether an earlier one has happened.
+    coordinator: Option<GroupId>,
+}
+
+impl ClientTransaction<'_> {
+    /// Returns the message of the next attempt. `is_unknown` says whether one has got no answer.
+    async fn message(
+        &mut self,
+        is_unknown: bool,
+        deadline: Instant,
+    ) -> Result<RunMessage, ApiError> {
+        let cluster = &*self.transactions.cluster;
+        // After an attempt with an unknown outcome, only the coordinator can refuse.
+        for (action, table) in self.request.actions.iter().zip(&mut self.tables) {
+            let need = Need::of_write(&action.write.operation);
+            if !is_unknown && table.check_serves(need).is_err() {
+                *table = cluster.reconsider(table, need, deadline).await?;
+            }
+        }
+        let actions = messages(&self.request.actions, &self.tables)?;
+        // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
+        if !is_unknown
+            && self.coordinator.is_some_and(|id| cluster.catalog.current().ending.contains(&id))
+        {
+            // The attempts of one record are ordered by the terms of one group.
+            self.request_id = cluster.request_id();
+            self.record = self.request_id.0;
+            self.coordinator = None;
+        }
+        let of_first_item = actions.first().map(|action| action.write.route.group_id);
+        self.coordinator = self.coordinator.or(of_first_item);
+        let mut message = RunMessage {
+            request_id: self.request_id,
+            record: self.record,
+            fingerprint: self.fingerprint,
+            coordinator: self.coordinator.unwrap_or(GroupId::META),
+            actions,
+            deadline_millis: 0,
+        };
+        message.set_call_id(self.call_id);
+        Ok(message)
+    }
+}
+
+impl ClientWrite for ClientTransaction<'_> {
+    type Output = TransactWritten;
+
+    async fn send(
+        &mut self,
+        is_unknown: &mut bool,
+        deadline: Instant,
+    ) -> Result<TransactWritten, ApiError> {
+        let transactions = self.transactions;
+        let cluster = &*transactions.cluster;
+        loop {
+            let message = Arc::new(self.message(*is_unknown, deadline).await?);
+            let routed = RoutedRun { transactions, message };
+            match Box::pin(cluster.route_on(&routed, deadline, is_unknown)).await {
+                Ok(written) => return Ok(written),
+                Err(RouteError::Api(error)) => return Err(error),
+                Err(RouteError::Stale) => {
+                    let mut renewed = BTreeMap::new();
+                    for table in &mut self.tables {
+                        *table = cluster.renewed_once(&mut renewed, table, deadline).await?;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Each transaction that succeeds has a record.
+    fn unlogged(_: &TransactWritten) -> Option<Bytes> {
+        None
+    }
+
+    fn finalizer(&self, outcome: Bytes) -> Option<FinalizeMessage> {
+        // A coordinator of release 0.5 commits without the call's id.
+        let group =
+            self.coordinator.filter(|_| !self.transactions.cluster.stamps.has_older_peer())?;
+        let request_id = self.call_id;
+        Some(FinalizeMessage { group, request_id, item: None, outcome, deadline_millis: 0 })
     }
 }
 

@@ -58,7 +58,7 @@ impl Hot {
     async fn send(&self, write: &ItemWrite, request_id: u128) -> Result<WriteOutcome, Refusal> {
         let (request_id, deadline_millis) = (RequestId(request_id), 3_000);
         let message = WriteMessage { request_id, deadline_millis, ..self.counters.message(write) };
-        self.counters.nodes.nodes[0].items.write_for_router(message).await
+        self.counters.nodes.nodes[0].items.write_for_router(message).await?.into_outcome()
     }
 
     async fn end(self) -> Counter {

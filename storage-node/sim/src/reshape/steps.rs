@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::json;
 use stator_catalog::Table;
-use stator_catalog::message::{ControlOperation, WriteMessage};
+use stator_catalog::message::{ControlOperation, WriteMessage, Written};
 use stator_catalog::rows::IndexStatusRow;
 use stator_core::options::Upkeep;
 use stator_database::Database;
@@ -66,7 +66,8 @@ fn a_write_that_is_repeated_after_its_partition_has_moved_gets_its_first_answer(
         let first = leader.items.write_for_router(message.clone()).await;
         nodes.reshape(NAME, at, away(&table, at)).await;
         let leader = nodes.leader_of(partition.group_id).unwrap();
-        assert_eq!(leader.items.write_for_router(message).await, Ok(first.unwrap()));
+        let repeated = Written::Repeated(first.unwrap().into_outcome().ok());
+        assert_eq!(leader.items.write_for_router(message).await, Ok(repeated));
         assert_eq!(scan(&leader, source(&table, None)).await, [((0, 0), vec![0, 7])]);
         nodes.stop().await;
     });

@@ -8,8 +8,9 @@ use stator_catalog::Table;
 use stator_catalog::message::WriteOutcome;
 use stator_catalog::rows::WrittenBytesRow;
 use stator_core::routing::REQUEST_TIMEOUT;
+use stator_core::routing::finality::{NamedCall, WriteError};
 use stator_exchange::PutCondition;
-use stator_items::write::{ItemWrite, WriteTexts};
+use stator_items::write::{Acknowledged, ItemWrite, WriteTexts};
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::operations::{Authorized, PutItemRequest, WriteCondition};
@@ -118,15 +119,23 @@ impl Transfers {
         };
         let about = write_units(0, item_size_bytes(&item));
         let mut retry_budget = RetryBudget::new();
+        // With one name for all attempts, an unanswered one cannot overwrite a later write.
+        let name = self.cluster.request_id().0;
+        let mut call = NamedCall { caller: 0, name, is_retry: false, needs_values: false };
         loop {
             work.rate.take(about).await;
-            let error = match self.items.write(&write, Instant::now() + REQUEST_TIMEOUT).await {
-                Ok(outcome) => {
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            let error = match self.items.write_for(Some(call), &write, deadline).await {
+                Ok(Acknowledged { outcome, .. }) => {
                     let of_indexes = outcome.index_units.iter().map(|index| index.units);
                     work.rate.correct(outcome.units + of_indexes.sum::<f64>() - about);
                     return Ok(Put::Written(outcome));
                 }
-                Err(error) => error,
+                Err(WriteError::Final(error)) => error,
+                Err(WriteError::Unknown(error)) => {
+                    call.is_retry = true;
+                    error
+                }
             };
             match error.code {
                 ErrorCode::ConditionalCheckFailedException => {
