@@ -335,3 +335,23 @@ fn a_replica_that_does_not_advance_is_behind_although_its_node_answers() {
         world.nodes.stop().await;
     });
 }
+
+#[test]
+fn a_late_request_of_choose_state_pauses_no_node() {
+    simulate(async {
+        let world = World::begin(Guarding::On).await;
+        let node = world.node(ONE);
+        let pause = async |expires| {
+            let stamp = serde_json::json!({"expires": expires, "call": 1, "attempt": 0});
+            let survey = serde_json::json!({"Survey": {"pause_for": 1, "stamp": stamp}});
+            let question = format!(r#"{{"cluster_id": 7, "question": {survey}}}"#);
+            node.rollbacks.answer_about_volumes(&question).await;
+            node.status.node_status().rollback
+        };
+        let long_ago = node.cluster.stamps.reading();
+        sleep(A_WHILE).await;
+        assert_eq!(pause(long_ago).await, None);
+        assert_eq!(pause(node.cluster.stamps.reading()).await, Some(Rollback::Paused));
+        world.nodes.stop().await;
+    });
+}

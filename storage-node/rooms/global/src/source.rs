@@ -1,6 +1,7 @@
 //! Answers the requests of other Regions. Any node can.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_catalog::Table;
@@ -19,6 +20,9 @@ use super::upkeep::millis;
 use super::{GlobalTables, scan, settings, soon};
 use crate::adopt::has_admitted;
 use crate::state::{receipt_for, sends_items_to, state_of};
+
+/// How long a Region waits for the creator of a replica to confirm its request.
+const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl GlobalTables {
     /// Returns the encoded answer to a request from the Region `caller`, which the transport must have authenticated.
@@ -57,6 +61,9 @@ impl GlobalTables {
         let arrived = Instant::now();
         if let Ask::Create(state) = request.ask {
             let state = Box::new(ReplicaState { region: caller.to_owned(), ..*state });
+            if self.is_withdrawn(&request.table, &state).await {
+                return Err(ApiError::validation("the caller no longer wants this replica"));
+            }
             self.submit(&GlobalCommand::CreateReplica { state }).await?;
             return Ok((Reply::Created, Vec::new()));
         }
@@ -112,6 +119,21 @@ impl GlobalTables {
             }
             Ask::Compare { span, digest } => self.page_unless_equal(&table, &span, digest).await,
             _ => Err(ApiError::validation("the caller has this state already")),
+        }
+    }
+
+    /// Whether `creator` now says that it has removed the replica that it asks for. Its request is
+    /// then a late one, and would bring the table back.
+    async fn is_withdrawn(&self, table: &str, creator: &ReplicaState) -> bool {
+        let request = Request::first(table, None, Ask::State);
+        let answer = self.call(&creator.region, &request, CALL_BACK_TIMEOUT).await;
+        let own = self.cluster.region();
+        match answer.map(|answer| answer.reply) {
+            Ok(Reply::NoTable { .. } | Reply::NotShared) => true,
+            Ok(Reply::State(now)) => {
+                now.member(own).changed_millis != creator.member(own).changed_millis
+            }
+            Ok(_) | Err(_) => false,
         }
     }
 

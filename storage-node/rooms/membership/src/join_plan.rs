@@ -88,6 +88,11 @@ pub(crate) fn seat_of(
             return Err(ApiError::validation(lost_volume(name, cluster.cluster_id)));
         }
     }
+    if state.replacements.get(name).is_some_and(|row| row.token == *token) {
+        return Err(ApiError::validation(format!(
+            "this process has joined as {name} before, and that node has left the cluster"
+        )));
+    }
     let level = state.formats.level;
     if level < FormatLevel::MEMBERS {
         return Err(needs_level("adding a node", FormatLevel::MEMBERS, level));
@@ -279,6 +284,15 @@ pub(super) mod tests {
         fixture.state.groups =
             Arc::new([(GroupId(1), GroupRow { group_id: GroupId(1), voters })].into());
         fixture.refuses(&applicant("d", 3), "replace-node d");
+    }
+
+    #[test]
+    fn a_late_application_does_not_bring_back_a_node_that_has_left() {
+        let mut fixture = Fixture::new();
+        fixture.join(&applicant("d", 1)).unwrap();
+        Arc::make_mut(&mut fixture.state.nodes).remove(&NodeId(4));
+        fixture.refuses(&applicant("d", 1), "has left");
+        fixture.join(&applicant("d", 2)).unwrap();
     }
 
     #[test]

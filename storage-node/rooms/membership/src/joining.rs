@@ -48,6 +48,10 @@ impl Membership {
                 return Admission::Refused(in_words(refused));
             }
         }
+        if self.is_superseded(applicant).await {
+            let address = &applicant.address;
+            return Admission::Later(format!("another process answers at {address}"));
+        }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let joined =
             self.cluster.control(ControlOperation::JoinNode, encode(applicant), deadline).await;
@@ -66,6 +70,15 @@ impl Membership {
                     .to_owned(),
             ),
         }
+    }
+
+    /// Whether another process answers at the address of the node that `applicant` would replace.
+    /// The application is then a late message of a process that has ended.
+    async fn is_superseded(&self, applicant: &Applicant) -> bool {
+        let Some(node) = self.cluster.node_named(&applicant.name) else { return false };
+        let deadline = Instant::now() + self.cluster.time_for(node, CALL_BACK_WITHIN);
+        let standing = standing_of(&*self.cluster.transport, node, deadline).await;
+        standing.is_some_and(|standing| standing.token != Some(applicant.token))
     }
 
     /// Notes an applicant that has a member's name, but does not answer at that member's address.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
+use stator_catalog::message::finality::{ClockReading, Stamp};
 use stator_catalog::rows::NodeRow;
 use stator_core::addresses::Addresses;
 use stator_kit::task::boxed;
@@ -30,6 +31,8 @@ use super::{Question, Reply, Rollbacks};
 
 /// Three rounds fit within the timeout of admin API clients.
 const ROUND_WITHIN: Duration = Duration::from_secs(3);
+/// How long a request to pause is valid after the first round: for the rest of that, and its own.
+const PAUSE_LIFE_MILLIS: u64 = 2 * 1_000 * ROUND_WITHIN.as_secs();
 
 /// A node whose process runs with an empty volume.
 struct Vacancy {
@@ -50,10 +53,11 @@ impl Rollbacks {
         request: &ChooseStateRequest,
     ) -> Result<ChooseStateResponse, ApiError> {
         let id = self.cluster.random.next_u64();
-        let (surveys, vacancies) = tokio::join!(self.survey_volumes(None), self.vacancies());
+        let (surveys, vacancies) = tokio::join!(self.survey_volumes(None, &[]), self.vacancies());
+        let surveys = surveys?;
         let vacant = vacancies.iter().map(|it| (it.node.node_id, it.node.name.clone())).collect();
-        plan(&surveys?, &vacant, request, id).map_err(ApiError::validation)?;
-        let surveys = self.survey_volumes(Some(id)).await?;
+        plan(&surveys, &vacant, request, id).map_err(ApiError::validation)?;
+        let surveys = self.survey_volumes(Some(id), &surveys).await?;
         let (choice, response) = plan(&surveys, &vacant, request, id).map_err(|reason| {
             ApiError::validation(format!(
                 "{reason}. The nodes stay paused until this command succeeds"
@@ -114,11 +118,22 @@ impl Rollbacks {
     }
 
     /// Asks all nodes about their volumes. With `pause_for`, each first pauses for that choice.
-    async fn survey_volumes(&self, pause_for: Option<u64>) -> Result<Vec<Survey>, ApiError> {
+    /// `before` has their last answers, from which the requests get their stamps.
+    async fn survey_volumes(
+        &self,
+        pause_for: Option<u64>,
+        before: &[Survey],
+    ) -> Result<Vec<Survey>, ApiError> {
         let nodes: Vec<NodeId> =
             self.cluster.other_nodes().chain([self.cluster.node_id()]).collect();
         let ask = |node: &NodeId| {
-            self.ask_about_volumes(*node, Question::Survey { pause_for }, ROUND_WITHIN)
+            let name = self.cluster.name_of(*node);
+            let clock = before.iter().find(|it| it.name == name).and_then(|it| it.stamp_clock);
+            let stamp = pause_for.zip(clock).map(|(call, clock)| {
+                let millis = clock.millis.saturating_add(PAUSE_LIFE_MILLIS);
+                Stamp { expires: ClockReading { millis, ..clock }, call, attempt: 0 }
+            });
+            self.ask_about_volumes(*node, Question::Survey { pause_for, stamp }, ROUND_WITHIN)
         };
         let mut surveys = Vec::new();
         for (node, reply) in nodes.iter().zip(join_all(nodes.iter().map(ask)).await) {
@@ -156,6 +171,7 @@ impl Rollbacks {
         let mut survey = Survey {
             name: self.cluster.identity.name.clone(),
             stays_out: self.rollback().is_some(),
+            stamp_clock: Some(self.cluster.stamps.reading()),
             has_diverged: record
                 .verdict
                 .is_some_and(|verdict| matches!(verdict.cause, Cause::Diverged { .. })),

@@ -23,6 +23,7 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
+use stator_catalog::message::finality::Stamp;
 use stator_core::Cluster;
 use stator_core::addresses::Addresses;
 use stator_core::routing::REQUEST_TIMEOUT;
@@ -78,6 +79,9 @@ enum Question {
     /// With an id, the node first pauses for that choice.
     Survey {
         pause_for: Option<u64>,
+        /// Keeps a late request from pausing the node again. Release 0.5 ignores it.
+        #[serde(default)]
+        stamp: Option<Stamp>,
     },
 }
 
@@ -248,7 +252,10 @@ impl Rollbacks {
                 }
                 Reply::MayRefill(self.scrubber.may_refill(&name, since_millis).await)
             }
-            Question::Survey { pause_for } => {
+            Question::Survey { pause_for, stamp } => {
+                if stamp.is_some_and(|stamp| !self.cluster.stamps.admit(stamp)) {
+                    return None;
+                }
                 Reply::Survey(self.survey_volume(guard, pause_for).await?)
             }
         })

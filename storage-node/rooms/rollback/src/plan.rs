@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use stator_admin_api::{ChooseStateRequest, ChooseStateResponse};
+use stator_catalog::message::finality::ClockReading;
 use stator_model::operations::stream_label;
 use stator_replication::{GroupId, NodeId, TermAndIndex};
 
@@ -25,6 +26,8 @@ pub(super) struct Survey {
     pub(super) replicas: BTreeMap<u32, Replica>,
     /// The newest timestamp of its groups, in milliseconds since 1970. Release 0.3 leaves it out.
     pub(super) changed_millis: Option<u64>,
+    /// The clock for the stamp of a request to pause. Release 0.5 leaves it out.
+    pub(super) stamp_clock: Option<ClockReading>,
 }
 
 /// The end of one replica's log, and the voters of its group.

@@ -154,3 +154,17 @@ fn a_global_table_of_level_3_stores_nothing_new_until_the_raise_and_drains_after
         world.stop().await;
     });
 }
+
+#[test]
+fn a_late_request_does_not_create_a_deleted_replica_again() {
+    simulate(async {
+        let world = World::with_table(1, &[0, 0]).await;
+        world.update_replica(0, "Delete", 1).await.unwrap();
+        assert!(holds_soon(async || world.table(1).await.is_none()).await);
+        let late = world.creations.lock()[0].clone();
+        world.node(1).await.global.answer_region(NAMES[0], &late).await;
+        sleep(SECOND / 10).await;
+        assert!(world.table(1).await.is_none());
+        world.stop().await;
+    });
+}

@@ -17,7 +17,7 @@ use stator_catalog::rows::global::Span;
 use stator_core::options::{AfterClockJump, GlobalTiming, Upkeep};
 use stator_database::Database;
 use stator_formats::FormatLevel;
-use stator_global::protocol::Answer;
+use stator_global::protocol::{Answer, Reply};
 use stator_global::{RegionError, RegionTransport, soon};
 use stator_model::error::ApiError;
 use stator_model::operations::UpdateTableRequest;
@@ -47,6 +47,8 @@ pub(crate) struct World {
     pub(super) sent: Mutex<[usize; 3]>,
     /// The nodes, by Region, that have fetched items.
     pub(super) fetchers: Mutex<BTreeSet<(usize, NodeId)>>,
+    /// The requests that have asked for a replica, so that a test can deliver them again.
+    pub(super) creations: Mutex<Vec<Bytes>>,
 }
 
 struct RegionLink {
@@ -79,7 +81,9 @@ impl RegionTransport for RegionLink {
                 megabits.map_or(0, |megabits| answer.len() as u64 * 8 / u64::from(megabits));
             sleep(round_trip / 2 + Duration::from_micros(micros)).await;
             is_open()?;
-            let items = Answer::decode(&answer).unwrap().items.len();
+            let Answer { reply, items, .. } = Answer::decode(&answer).unwrap();
+            world.creations.lock().extend(matches!(reply, Reply::Created).then_some(request));
+            let items = items.len();
             world.sent.lock()[source] += items;
             world.fetchers.lock().extend((items > 0).then_some((self.caller, self.node)));
             Some(answer)
@@ -133,6 +137,7 @@ impl World {
             network: Mutex::new(stator_harness::Network::new(50, None)),
             sent: Mutex::default(),
             fetchers: Mutex::default(),
+            creations: Mutex::default(),
         });
         world.all().for_each(|at| world.connect(at, &world.region(at)));
         world

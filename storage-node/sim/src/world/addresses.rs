@@ -1,7 +1,9 @@
 //! Nodes that move, and copies that must not take their places.
 
 use stator_admin_api::Action;
+use stator_formats::FormatLevel;
 use stator_group::faults::{self, Fault};
+use stator_volume::identity::bootstrap::{Admission, Applicant};
 use tokio::time::sleep;
 
 use super::{NAMES, Outcome, SECOND, World};
@@ -132,4 +134,27 @@ fn an_old_snapshot_does_not_take_the_place_of_a_stopped_node() {
             world.nodes.stop().await;
         });
     }
+}
+
+#[test]
+fn a_late_application_of_an_ended_process_does_not_replace_its_successor() {
+    simulate(async {
+        let world = World::begin(1).await;
+        let member = world.node(NAMES[0]);
+        let joined = world.nodes.join("node-4", "rack-1").await.cluster.node_id();
+        world.nodes.eventually("known", || member.cluster.node_named("node-4").is_some()).await;
+        let late = Applicant {
+            name: "node-4".to_owned(),
+            rack: "rack-1".to_owned(),
+            address: "node-4:7000".to_owned(),
+            token: 1,
+            region: member.cluster.region().to_owned(),
+            account_id: member.cluster.account_id().to_owned(),
+            newest_level: FormatLevel::NEWEST,
+        };
+        let admission = member.membership.admit_node(&late).await;
+        assert!(matches!(admission, Admission::Later(_)), "{admission:?}");
+        assert_eq!(member.cluster.node_named("node-4"), Some(joined));
+        world.nodes.stop().await;
+    });
 }
