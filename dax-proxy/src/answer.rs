@@ -39,6 +39,8 @@ pub(crate) struct Answer {
     pub(crate) outcome: CacheOutcome,
     /// The id that the store gave the request, so that one id finds the request in the logs of both.
     pub(crate) request_id: Option<HeaderValue>,
+    /// See [`StoreAnswer::is_repeated`]. The client may be a sidecar.
+    pub(crate) is_repeated: bool,
 }
 
 /// Why a request has no answer of its own. All requests that waited for one fill share it.
@@ -53,7 +55,14 @@ pub(crate) enum Failure {
 impl Answer {
     /// Status 200 with a body made here.
     pub(crate) fn ok(body: impl Into<Bytes>, outcome: CacheOutcome) -> Self {
-        Self { status: StatusCode::OK, body: body.into(), crc32: None, outcome, request_id: None }
+        Self {
+            status: StatusCode::OK,
+            body: body.into(),
+            crc32: None,
+            outcome,
+            request_id: None,
+            is_repeated: false,
+        }
     }
 
     /// The answer to a GetItem of a whole item.
@@ -63,8 +72,8 @@ impl Answer {
     }
 
     pub(crate) fn passed(answered: StoreAnswer, outcome: CacheOutcome) -> Self {
-        let StoreAnswer { status, body, request_id } = answered;
-        Self { status, body, crc32: None, outcome, request_id }
+        let StoreAnswer { status, body, request_id, is_repeated } = answered;
+        Self { status, body, crc32: None, outcome, request_id, is_repeated }
     }
 
     pub(crate) fn is_error(&self, code: ErrorCode) -> bool {
@@ -81,6 +90,7 @@ impl Answer {
             crc32: None,
             outcome: CacheOutcome::Bypass,
             request_id: None,
+            is_repeated: false,
         }
     }
 }

@@ -34,6 +34,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
+use stator_front::Invocation;
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_kit::trace;
@@ -96,6 +97,8 @@ pub(crate) struct Call {
     pub(crate) memory: Reservation,
     /// When this node began to read the request.
     pub(crate) received: Instant,
+    /// The name of an SDK's call that may write. With it, the upstream counts a retry once.
+    pub(crate) invocation: Option<Invocation>,
 }
 
 /// Where the store's answer to `operation` is kept.
@@ -185,8 +188,8 @@ impl Proxy {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
-        let sent =
-            self.upstream.call_within(&call.sender, call.operation, call.body.clone(), memory);
+        let Call { sender, operation, body, invocation, .. } = call;
+        let sent = self.upstream.call_named(sender, *operation, body.clone(), *invocation, memory);
         place.end_with(match sent.await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),

@@ -13,7 +13,8 @@ use stator_access::not_verified;
 use stator_admission::Outcome;
 use stator_audit::Source;
 use stator_front::{
-    ApiAnswer, ApiCall, OtherCall, OtherProtocol, Received, decompressed, operation, read_request,
+    ApiAnswer, ApiCall, Invocation, OtherCall, OtherProtocol, REPEATED, REPEATED_HEADER, Received,
+    decompressed, operation, read_request,
 };
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
@@ -25,6 +26,7 @@ use super::sidecars::answer_question;
 use super::{Clients, SidecarService};
 use crate::answer::Answer;
 use crate::operations::Call;
+use crate::operations::handling::Handling;
 use crate::sidecar::{FEED_PATH, Question};
 
 const CACHE: HeaderName = HeaderName::from_static("x-stator-cache");
@@ -150,7 +152,11 @@ impl HttpService {
             Ok(body) => body,
             Err(refusal) => return refusal.into(),
         };
-        let call = Call { sender, operation, body, memory: memory.clone(), received };
+        let invocation = match Handling::of(operation).only_reads() {
+            true => None,
+            false => Invocation::of(&parts.headers, operation, &body),
+        };
+        let call = Call { sender, operation, body, memory: memory.clone(), received, invocation };
         match Question::of(&parts.headers) {
             None => proxy.call(call).await,
             Some(question) => Box::pin(answer_question(proxy, question, call))
@@ -168,13 +174,16 @@ impl HttpService {
         memory: Reservation,
         trace: &Trace,
     ) -> Response<Full<Bytes>> {
-        let Answer { status, body, crc32, outcome, mut request_id } = answer;
+        let Answer { status, body, crc32, outcome, mut request_id, is_repeated } = answer;
         trace.record_answer(status, &mut request_id);
         self.clients.proxy.metrics.count_outcome(status);
         let answer = ApiAnswer { status, body, crc32, request_id };
         let mut response =
             self.clients.front.respond(HeaderMap::new(), content_type, answer, memory).await;
         response.headers_mut().insert(CACHE, HeaderValue::from_static(outcome.as_str()));
+        if is_repeated {
+            response.headers_mut().insert(REPEATED_HEADER, REPEATED);
+        }
         response
     }
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use stator_access::CALLER_HEADER;
+use stator_front::{Invocation, REPEATED, REPEATED_HEADER};
 use stator_kit::access::Principal;
 use stator_kit::http::REQUEST_ID_HEADER;
 use stator_kit::trace;
@@ -53,6 +54,8 @@ pub(crate) struct Forward {
     pub(crate) operation: Operation,
     /// The client's body.
     pub(crate) body: Bytes,
+    /// The name of the client's call. Release 0.5 ignores it.
+    pub(crate) invocation: Option<Invocation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,8 @@ pub(crate) struct Forwarded {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
     pub(crate) request_id: Option<HeaderValue>,
+    /// See [`Answer::is_repeated`].
+    pub(crate) is_repeated: bool,
 }
 
 impl Forward {
@@ -85,6 +90,9 @@ impl Forward {
             self.principal.map(|principal| (PRINCIPAL, value(&hex::encode(principal.name())))),
         );
         headers.extend(self.caller.map(|caller| (CALLER_HEADER, caller)));
+        if let Some(invocation) = self.invocation {
+            invocation.insert_into(headers);
+        }
         trace::inject(headers);
         request
     }
@@ -115,6 +123,7 @@ impl Forward {
             caller,
             operation: operation.ok_or(StatusCode::MISDIRECTED_REQUEST)?,
             body,
+            invocation: Invocation::passed_on(headers),
         })
     }
 }
@@ -126,20 +135,21 @@ impl Forwarded {
             status: parts.status,
             body,
             request_id: parts.headers.get(REQUEST_ID_HEADER).cloned(),
+            is_repeated: parts.headers.contains_key(REPEATED_HEADER),
         }
     }
 }
 
 impl From<Forwarded> for Answer {
     fn from(forwarded: Forwarded) -> Self {
-        let Forwarded { status, body, request_id } = forwarded;
+        let Forwarded { status, body, request_id, is_repeated } = forwarded;
         if status == StatusCode::BAD_REQUEST && body.is_empty() {
             return ApiError::unavailable(
                 "The primary cache node cannot read this write. It may run an older release.",
             )
             .into();
         }
-        Self { status, body, crc32: None, outcome: CacheOutcome::Bypass, request_id }
+        Self { status, body, crc32: None, outcome: CacheOutcome::Bypass, request_id, is_repeated }
     }
 }
 
@@ -149,6 +159,9 @@ pub(super) fn to_http(answer: Answer) -> Response<Full<Bytes>> {
     *response.status_mut() = answer.status;
     if let Some(id) = answer.request_id {
         response.headers_mut().insert(REQUEST_ID_HEADER, id);
+    }
+    if answer.is_repeated {
+        response.headers_mut().insert(REPEATED_HEADER, REPEATED);
     }
     response
 }
@@ -165,11 +178,13 @@ mod tests {
             caller: Some(stator_access::AS_COMPONENT),
             operation: Operation::PutItem,
             body: Bytes::from_static(b"{}"),
+            invocation: Some(Invocation { name: 7, is_retry: true, needs_values: true }),
         };
         let http = sent.clone().into_http(Uri::from_static("http://h:1/v1/forward"));
         let read = Forward::of_http(Purpose::Write, http.headers(), http.body().clone()).unwrap();
         assert_eq!((read.principal, read.caller), (sent.principal, sent.caller));
         assert_eq!((read.operation, read.body), (sent.operation, sent.body));
+        assert_eq!(read.invocation, sent.invocation);
         let unread = Forward::of_http(Purpose::Write, &HeaderMap::new(), Bytes::new());
         assert_eq!(unread.err(), Some(StatusCode::BAD_REQUEST));
     }

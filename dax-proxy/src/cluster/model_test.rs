@@ -211,6 +211,7 @@ impl World {
             body: body.to_string().into(),
             memory: stator_kit::memory::Budget::default().reservation(),
             received: Instant::now(),
+            invocation: None,
         };
         let answer = node.proxy.call(call).await;
         let body = serde_json::from_slice(&answer.body).unwrap();

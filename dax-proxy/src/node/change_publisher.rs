@@ -69,6 +69,7 @@ impl TablePeers for ChangePublisher {
                         status: StatusCode::from_u16(status).ok()?,
                         body: body.into(),
                         request_id: None,
+                        is_repeated: false,
                     };
                     Some(Err(TableError::Refused(answer)))
                 }

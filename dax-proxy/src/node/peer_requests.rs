@@ -66,8 +66,14 @@ impl PeerHandler for PeerRequests {
                 Ok(requester) => Sender::Client(requester),
                 Err(error) => return Some(not_verified(&error).into()),
             };
-            let call =
-                Call { sender, operation: request.operation, body: request.body, memory, received };
+            let call = Call {
+                sender,
+                operation: request.operation,
+                body: request.body,
+                memory,
+                received,
+                invocation: request.invocation,
+            };
             match request.purpose {
                 Purpose::Write => Some(proxy.call_here(call).await),
                 Purpose::Fill => proxy.fill_for_replica(call).await,

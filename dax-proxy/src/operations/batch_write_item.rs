@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde_json::value::RawValue;
-use stator_kit::memory::Reservation;
 use stator_model::operations::BatchWriteItemRequest;
-use stator_model::{ApiError, KeySchema, Operation, PrimaryKey};
+use stator_model::{ApiError, KeySchema, PrimaryKey};
 use tokio::time::Instant;
 
 use super::write::outcome_of_silence;
 use super::{Call, Proxy, item_key};
-use crate::access::Sender;
 use crate::answer::{Answer, CacheOutcome, Failure};
 use crate::cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket};
 use crate::upstream::{AnswerMemory, StoreAnswer, Table};
@@ -73,7 +70,7 @@ impl Proxy {
         self.run_to_end(
             "batch write",
             call,
-            proxy.send_batch(call.sender.clone(), body, call.memory.clone(), writes, tables),
+            proxy.send_batch(Call { body, ..call.clone() }, writes, tables),
         )
         .await
     }
@@ -81,9 +78,7 @@ impl Proxy {
     /// Sends the batch, with a fence for each write. `tables` has the tables by name.
     async fn send_batch(
         self: Arc<Self>,
-        sender: Sender,
-        body: Bytes,
-        memory: Reservation,
+        call: Call,
         writes: Vec<BatchWrite>,
         tables: BTreeMap<String, Arc<Table>>,
     ) -> Answer {
@@ -95,12 +90,9 @@ impl Proxy {
                 image,
             })
             .collect();
-        let sent = self.upstream.call_within(
-            &sender,
-            Operation::BatchWriteItem,
-            body,
-            AnswerMemory::Write(&memory),
-        );
+        let Call { sender, operation, body, memory, invocation, .. } = call;
+        let memory = AnswerMemory::Write(&memory);
+        let sent = self.upstream.call_named(&sender, operation, body, invocation, memory);
         let answered = sent.await.map_err(Failure::Upstream);
         let now = Instant::now();
         let tenure = self.tenure();
@@ -110,7 +102,8 @@ impl Proxy {
                 let keys = fenced.iter().map(|one| one.ticket.key());
                 let mut changes = self.changes_of_keys(keys);
                 for write in fenced {
-                    write.finish(unprocessed.as_deref(), now);
+                    let may_store = write.may_store && !answered.is_repeated;
+                    Fenced { may_store, ..write }.finish(unprocessed.as_deref(), now);
                 }
                 for (name, table) in &tables {
                     changes.extend(self.drop_successor(name, table));

@@ -87,6 +87,7 @@ async fn a_hit_asks_nobody_and_its_cost_is_shown() {
                 body: body.clone(),
                 memory: budget.reservation(),
                 received: started,
+                invocation: None,
             };
             let answer = proxy.call(call).await;
             assert_eq!(answer.outcome, CacheOutcome::Hit);

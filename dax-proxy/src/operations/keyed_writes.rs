@@ -50,7 +50,7 @@ impl Proxy {
     ) -> Result<Answer, Answer> {
         let (proxy, sent) = (Arc::clone(self), call.clone());
         self.run_to_end("write of keys", call, async move {
-            let Call { sender, operation, body, memory, .. } = sent;
+            let Call { sender, operation, body, memory, invocation, .. } = sent;
             let fence = |target: &Target| {
                 (!target.only_checks)
                     .then(|| proxy.items.start_write(&target.table.handle, target.key()))
@@ -58,7 +58,7 @@ impl Proxy {
             let fences: Vec<_> = targets.iter().map(fence).collect();
             let answered = proxy
                 .upstream
-                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .call_named(&sender, operation, body, invocation, AnswerMemory::Write(&memory))
                 .await;
             let parts = answered.as_ref().ok().map(statements::outcomes).unwrap_or_default();
             let whole = match &answered {

@@ -70,6 +70,7 @@ impl Proxy {
         let (proxy, sent) = (Arc::clone(self), call.clone());
         let request =
             self.to_forward(Purpose::Write, &call.sender, call.operation, call.body.clone())?;
+        let request = Forward { invocation: call.invocation, ..request };
         self.run_to_end("forwarded write", call, async move {
             match cluster.forward(&primary, request).await {
                 Ok(answer) => Ok(answer.into()),
@@ -105,7 +106,7 @@ impl Proxy {
             Identity::Administrator(principal) => Some(Principal::clone(principal)),
             Identity::Unverified => Some(Principal::anonymous()),
         };
-        Ok(Forward { principal, caller: Some(caller), purpose, operation, body })
+        Ok(Forward { principal, caller: Some(caller), purpose, operation, body, invocation: None })
     }
 
     /// Whether this node is the primary of its cluster, even a paused one.

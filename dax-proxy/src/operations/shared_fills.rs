@@ -46,9 +46,12 @@ impl Proxy {
         let status =
             StatusCode::from_u16(status).ok().filter(|status| !status.is_server_error())?;
         let answered = match AnswerMemory::Read(fetch.memory).intake().exactly(body.len()).await {
-            Ok(()) => {
-                Ok(StoreAnswer { status, body: body.into(), request_id: forwarded.request_id })
-            }
+            Ok(()) => Ok(StoreAnswer {
+                status,
+                body: body.into(),
+                request_id: forwarded.request_id,
+                is_repeated: false,
+            }),
             Err(_) => Err(Failure::Upstream(crate::upstream::UpstreamError::NoMemory)),
         };
         let elapsed = Duration::from_millis(age_millis).saturating_add(asked.elapsed());

@@ -135,7 +135,13 @@ impl Proxy {
             let memory = AnswerMemory::Write(&call.memory);
             let answered = proxy
                 .upstream
-                .call_within(&call.sender, call.operation, call.body.clone(), memory)
+                .call_named(
+                    &call.sender,
+                    call.operation,
+                    call.body.clone(),
+                    call.invocation,
+                    memory,
+                )
                 .await;
             // A batch succeeds even if its statements are refused. Those must not evict the tables of other tenants.
             if let Ok(answered) = &answered

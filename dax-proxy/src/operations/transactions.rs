@@ -70,6 +70,7 @@ impl Proxy {
         let body = request.to_json().into();
         let (proxy, operation) = (Arc::clone(self), call.operation);
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
+        let invocation = call.invocation;
         self.run_to_end("transaction", call, async move {
             let fence = |item: &Written| {
                 let key = item_key(item.table.handle.id(), &item.primary_key);
@@ -78,7 +79,7 @@ impl Proxy {
             let fences: Vec<_> = written.iter().map(fence).collect();
             let answered = proxy
                 .upstream
-                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .call_named(&sender, operation, body, invocation, AnswerMemory::Write(&memory))
                 .await;
             let outcome = match &answered {
                 Ok(answered) => outcome_of(answered),

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use stator_front::Invocation;
 use tokio::time::Instant;
 
 use super::updated_new::UpdatedNew;
@@ -50,6 +51,12 @@ impl Proxy {
         let may_rewrite = self.may_ask_for_image(&call.sender, &table_name).await;
         let derive =
             derive(&members).filter(|derive| may_rewrite || matches!(derive, Derive::AllNew));
+        let invocation = match derive {
+            Some(Derive::Nothing) => {
+                call.invocation.map(|invocation| Invocation { needs_values: false, ..invocation })
+            }
+            _ => call.invocation,
+        };
         let (body, on_success): (Vec<u8>, OnSuccess) = match derive {
             Some(derive) => (
                 members.with(&[("Key", Some(&key)), ("ReturnValues", Some(b"\"ALL_NEW\""))]),
@@ -67,6 +74,7 @@ impl Proxy {
             table,
             primary_key,
             body: body.into(),
+            invocation,
             on_success,
         };
         self.write(call, write).await

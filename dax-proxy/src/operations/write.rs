@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use stator_front::Invocation;
 use stator_kit::trace::Trace;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
@@ -26,6 +27,7 @@ pub(super) struct Write {
     pub(super) table: Arc<Table>,
     pub(super) primary_key: PrimaryKey,
     pub(super) body: Bytes,
+    pub(super) invocation: Option<Invocation>,
     pub(super) on_success: OnSuccess,
 }
 
@@ -54,6 +56,7 @@ impl Proxy {
             table,
             primary_key,
             body,
+            invocation: call.invocation,
             on_success: Box::new(move |answered| {
                 let item = match puts {
                     true => CachedItem::from_item_json(&json),
@@ -75,13 +78,19 @@ impl Proxy {
         let (proxy, operation) = (Arc::clone(self), call.operation);
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
         self.run_to_end("write", call, async move {
-            let Write { table_name, table, primary_key, body, on_success } = write;
+            let Write { table_name, table, primary_key, body, invocation, on_success } = write;
             let may_store = table.may_store();
             let key = item_key(table.handle.id(), &primary_key);
             let ticket = proxy.items.start_write(&table.handle, key);
             let answered = proxy
                 .upstream
-                .call_within(&sender, operation, body.clone(), AnswerMemory::Write(&memory))
+                .call_named(
+                    &sender,
+                    operation,
+                    body.clone(),
+                    invocation,
+                    AnswerMemory::Write(&memory),
+                )
                 .await;
             let failed =
                 answered.as_ref().ok().and_then(|answered| failed_condition(&body, answered));
@@ -97,7 +106,7 @@ impl Proxy {
                     (outcome, error.into())
                 }
             };
-            let outcome = match (outcome, may_store) {
+            let outcome = match (outcome, may_store && !answer.is_repeated) {
                 (WriteOutcome::Image(_), false) => WriteOutcome::NoImage,
                 (outcome, _) => outcome,
             };
@@ -147,10 +156,11 @@ impl Proxy {
     ) -> Result<Answer, Answer> {
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
+        let invocation = call.invocation;
         self.run_to_end("write", call, async move {
             let answered = proxy
                 .upstream
-                .call_within(&sender, operation, body, AnswerMemory::Write(&memory))
+                .call_named(&sender, operation, body, invocation, AnswerMemory::Write(&memory))
                 .await;
             let refused = is_refused(&answered);
             let answer = match answered {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use serde::Deserialize;
+use stator_front::REPEATED_HEADER;
 use stator_kit::http::{CRC32_HEADER, REQUEST_ID_HEADER, decoded};
 use stator_model::ErrorCode;
 use stator_model::error::ApiError;
@@ -25,6 +26,9 @@ pub(crate) struct StoreAnswer {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
     pub(crate) request_id: Option<HeaderValue>,
+    /// Whether an earlier attempt of the write may have produced the answer. The item may have
+    /// changed since, so no cache may store it.
+    pub(crate) is_repeated: bool,
 }
 
 impl StoreAnswer {
@@ -98,6 +102,7 @@ pub(super) async fn read_answer(response: Response<Bytes>) -> Result<StoreAnswer
         status: parts.status,
         body,
         request_id: parts.headers.get(REQUEST_ID_HEADER).cloned(),
+        is_repeated: parts.headers.contains_key(REPEATED_HEADER),
     })
 }
 
@@ -118,6 +123,7 @@ mod tests {
             status: StatusCode::from_u16(status).unwrap(),
             body: Bytes::from_static(body.as_bytes()),
             request_id: None,
+            is_repeated: false,
         }
     }
 

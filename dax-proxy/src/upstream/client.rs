@@ -11,6 +11,7 @@ use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use prometheus_client::registry::Registry;
 use stator_access::{AS_COMPONENT, CALLER_HEADER, Requester, Service};
+use stator_front::Invocation;
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, ClientOptions, HttpClient, Proxies, dial};
 use stator_kit::memory::{Intake, Reservation};
@@ -197,8 +198,24 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
+        self.call_named(sender, operation, body, None, memory).await
+    }
+
+    /// As [`Self::call_within`], and passes on the name that the attempts of an SDK's call share.
+    /// The answer may then be [that of an earlier attempt](StoreAnswer::is_repeated).
+    pub(crate) async fn call_named(
+        &self,
+        sender: &Sender,
+        operation: Operation,
+        body: Bytes,
+        invocation: Option<Invocation>,
+        memory: AnswerMemory<'_>,
+    ) -> Result<StoreAnswer, UpstreamError> {
         let request = || {
             let mut request = self.request(operation, body.clone())?;
+            if let Some(invocation) = invocation {
+                invocation.insert_into(request.headers_mut());
+            }
             request.extensions_mut().insert(memory.intake());
             self.signed_for(sender, request)
         };

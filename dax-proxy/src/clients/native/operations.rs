@@ -115,7 +115,7 @@ impl NativeService {
         let Translated { body, shape } = self.translated(request, &schemas).await?;
         reserve_for_json(&body, memory).await?;
         let (sender, memory) = (sender.clone(), memory.clone());
-        Ok((Call { sender, operation, body, memory, received }, shape))
+        Ok((Call { sender, operation, body, memory, received, invocation: None }, shape))
     }
 
     /// Answers a read that must be authorised or fetched. An error is an answer in JSON, which may be a success.

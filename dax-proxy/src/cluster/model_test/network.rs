@@ -287,6 +287,7 @@ impl Transport for Link {
                     status: answer.status,
                     body: answer.body,
                     request_id: answer.request_id,
+                    is_repeated: answer.is_repeated,
                 }),
                 Ok(None) => Err(ForwardError::NotPrimary),
                 Err(PeerError::Refused | PeerError::Absent) => Err(ForwardError::NotSent),
