@@ -1,5 +1,6 @@
 //! Calls of the DynamoDB API and of the admin API: signed, and retried when that can help.
 
+mod attempts;
 pub mod credentials;
 pub mod maintenance;
 mod outage;
@@ -24,6 +25,7 @@ use stator_kit::task::boxed;
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::{Instant, sleep};
 
+pub use self::attempts::Attempts;
 pub use self::outage::Outage;
 use crate::credentials::Credentials;
 use crate::signed::{ErrorBody, SendError};
@@ -174,8 +176,9 @@ impl Client {
         let retries_long = self.retry_policy == RetryPolicy::Long;
         let until = Instant::now() + Duration::from_secs(if retries_long { 120 } else { 10 });
         let mut pause = Pause::default();
+        let mut attempts = Attempts::default();
         loop {
-            let failure = match self.call_once(operation, body.clone()).await {
+            let failure = match self.attempt(operation, body.clone(), &mut attempts).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
@@ -200,6 +203,20 @@ impl Client {
     #[boxed]
     pub async fn call_once(&self, operation: &str, body: Bytes) -> Result<Bytes, CallError> {
         self.send(Self::request(operation), "/", body, ATTEMPT_MAX).await
+    }
+
+    /// As [`Self::call_once`], for a caller that retries by itself with the same `attempts`.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    #[boxed]
+    pub async fn attempt(
+        &self,
+        operation: &str,
+        body: Bytes,
+        attempts: &mut Attempts,
+    ) -> Result<Bytes, CallError> {
+        self.send(attempts.next(Self::request(operation)), "/", body, ATTEMPT_MAX).await
     }
 
     fn request(operation: &str) -> Builder {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use stator_client::{CallError, Pause};
+use stator_client::{Attempts, CallError, Pause};
 use stator_model::ErrorCode;
 use stator_model::json::{Object, write_list};
 use tokio::sync::Semaphore;
@@ -87,9 +87,10 @@ impl Writer {
         });
         let name = &self.target.name;
         let (mut pause, mut deadline) = (Pause::default(), Instant::now() + THROTTLING_TIMEOUT);
+        let mut attempts = Attempts::default();
         loop {
             self.lease.held().await;
-            match self.target.client.call_once(OPERATION, request.clone()).await {
+            match self.target.client.attempt(OPERATION, request.clone(), &mut attempts).await {
                 Ok(answer) => {
                     let answer: Answer = serde_json::from_slice(&answer)
                         .context("the answer to BatchWriteItem is invalid")?;
@@ -104,6 +105,7 @@ impl Writer {
                         "the target table {name} has throttled writes for five minutes"
                     );
                     request = rest;
+                    attempts = Attempts::default();
                 }
                 Err(error) if error.has_code(ErrorCode::ValidationException) => {
                     bail!(Failure(format!("the target table {name} refuses an item: {error}")));
