@@ -64,6 +64,7 @@ const TYPED_PYTHON: [&[&str]; 2] = [
         "tests/conformance/test_global_tables.py",
         "tests/conformance/test_members.py",
         "tests/conformance/test_other_services.py",
+        "tests/conformance/test_retries.py",
         "tests/conformance/test_sets.py",
         "tests/conformance/test_stream_long_poll.py",
         "tests/conformance/test_terraform.py",
