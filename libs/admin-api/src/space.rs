@@ -5,6 +5,32 @@ use serde::{Deserialize, Serialize};
 use super::DiskStatus;
 
 impl DiskStatus {
+    /// The space that a node needs to start: two segments of its log, and a little for the rest.
+    pub const START_BYTES: u64 = 36 << 20;
+
+    /// Returns the part of the reserve that no write of an item may use, not even a deletion.
+    ///
+    /// It is for a start, flushes, compactions, trims and DeleteTable. It follows from the reserve,
+    /// so that it is also known for a node of an earlier release.
+    #[must_use]
+    pub fn floor_bytes(&self) -> u64 {
+        (self.reserved_bytes / 2).max(Self::START_BYTES)
+    }
+
+    /// Whether the disk is short, and has less free space than [`Self::floor_bytes`].
+    #[must_use]
+    pub fn is_below_floor(&self) -> bool {
+        self.is_short && self.free_bytes < self.floor_bytes()
+    }
+
+    /// Returns the free space at which a short disk takes data again.
+    ///
+    /// It exceeds the reserve by an eighth, so that a node does not accept and refuse in turn.
+    #[must_use]
+    pub fn recovered_bytes(&self) -> u64 {
+        self.reserved_bytes.saturating_add(self.reserved_bytes / 8)
+    }
+
     /// Returns the free bytes beyond the reserve.
     #[must_use]
     pub fn usable_bytes(&self) -> u64 {

@@ -159,7 +159,7 @@ impl Cluster {
         )?;
         let entry = Entry {
             request_id: Some(request_id),
-            ..Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()))
+            ..Entry::maintenance(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()))
         };
         let answer = leader.log(entry, Unconfirmed::new(change.answer), latch, deadline).await?;
         // The next request on this node sees the change without waiting for the task that follows the catalog.

@@ -11,6 +11,7 @@ use stator_types::Hlc;
 
 use super::collections::Growth;
 use super::guard::Known;
+use super::space::Footprint;
 use super::state::is_deletion_mark;
 use super::tally::Tallied;
 
@@ -29,6 +30,8 @@ pub struct Changes {
     pub(super) tallied: Vec<Tallied>,
     /// What the entry adds to item collections.
     pub growths: Vec<Growth>,
+    /// Whether all of it deletes items, or replaces them by less than they took.
+    pub(super) frees_space: bool,
 }
 
 /// A partition in which an entry writes items or index entries.
@@ -70,6 +73,9 @@ impl Changes {
 
     /// Adds what another part of the same entry writes. Several changes may open the same partition: one row does.
     pub fn extend(&mut self, other: Self) {
+        if !other.is_empty() {
+            self.frees_space = other.frees_space && (self.frees_space || self.is_empty());
+        }
         self.writes.extend(other.writes);
         self.appends.extend(other.appends);
         self.growths.extend(other.growths);
@@ -152,6 +158,12 @@ impl Changes {
         self.writes.is_empty() && self.appends.is_empty() && self.opened.is_empty()
     }
 
+    /// Returns the disk space that these changes take.
+    pub fn footprint(&self) -> Footprint {
+        let adds_data = !self.is_empty() && !self.frees_space;
+        Footprint { appended_bytes: self.size_bytes(), adds_data }
+    }
+
     /// Bytes of keys and values, for the limit on one command.
     pub fn size_bytes(&self) -> usize {
         let writes = self.writes.iter();
@@ -179,6 +191,21 @@ mod tests {
     #[should_panic(expected = "items are written through a checked partition")]
     fn an_item_is_no_row_that_anybody_may_add() {
         Changes::default().add_row(row(Keyspace::Items));
+    }
+
+    #[test]
+    fn an_entry_adds_data_if_any_part_does() {
+        let adds_data = |parts: &[bool]| {
+            let mut all = Changes::default();
+            for frees_space in parts.iter().copied() {
+                let writes = vec![row(Keyspace::System)];
+                all.extend(Changes { writes, frees_space, ..Changes::default() });
+                all.extend(Changes::default());
+            }
+            all.footprint().adds_data
+        };
+        assert!(!adds_data(&[]) && !adds_data(&[true, true]));
+        assert!(adds_data(&[false, true]) && adds_data(&[true, false]));
     }
 
     #[test]

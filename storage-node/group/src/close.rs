@@ -84,7 +84,7 @@ impl Closing {
             "a closed timestamp must not be newer than its log entry: {}, {hlc}",
             self.stamp
         );
-        Entry { hlc: Some(hlc), ..Entry::new(LogTarget::GROUP, changes) }
+        Entry { hlc: Some(hlc), ..Entry::maintenance(LogTarget::GROUP, changes) }
     }
 }
 

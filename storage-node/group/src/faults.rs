@@ -29,6 +29,8 @@ pub enum Fault {
     MarkersIgnored,
     /// The daily check looks at no file.
     NothingChecked,
+    /// No deletion is refused or paced for disk space, as in release 0.5.
+    DeletionsUnlimited,
     /// A write of another Region revives a deleted item.
     TombstonesIgnored,
     /// A Region that was away continues behind the changes that have expired.

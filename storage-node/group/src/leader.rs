@@ -33,6 +33,7 @@ use super::changes::{Changes, Opened};
 use super::latch::Latch;
 use super::outcome::Outcome;
 use super::partition::ItemRows;
+use super::space::SpaceGrant;
 
 /// An answer of a leader that may have been deposed.
 #[derive(Debug, Clone, PartialEq)]
@@ -86,7 +87,7 @@ impl From<Route> for LogTarget {
     }
 }
 
-/// What the leader logs.
+/// What the leader logs. Its constructor says whether a full disk may refuse it (ADR 0091).
 #[derive(Debug)]
 pub struct Entry {
     /// The partition that the entry belongs to, or the group itself.
@@ -106,8 +107,16 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// An entry that no client asked for.
-    pub fn new(place: impl Into<LogTarget>, changes: Changes) -> Self {
+    /// Returns an entry that begins work, which its sender can give up or repeat later.
+    pub fn new_write(_: SpaceGrant, place: impl Into<LogTarget>, changes: Changes) -> Self {
+        Self::maintenance(place, changes)
+    }
+
+    /// Returns an entry that is logged however full the disks are.
+    ///
+    /// It must finish work that had a grant, free space, or change the catalog. If a request can
+    /// make such entries without bound, they are a [new write](Self::new_write).
+    pub fn maintenance(place: impl Into<LogTarget>, changes: Changes) -> Self {
         Self {
             place: place.into(),
             changes,
@@ -242,7 +251,7 @@ impl Leader {
         Ok(answer.0)
     }
 
-    /// Logs changes that nobody waits to be answered for.
+    /// Logs [maintenance](Entry::maintenance) that nobody waits to be answered for.
     ///
     /// # Errors
     /// As [`Leader::log`].
@@ -252,7 +261,7 @@ impl Leader {
         changes: Changes,
         deadline: Instant,
     ) -> Result<(), Refusal> {
-        self.log(Entry::new(place, changes), Unconfirmed(()), (), deadline).await
+        self.log(Entry::maintenance(place, changes), Unconfirmed(()), (), deadline).await
     }
 
     /// Proposes the completed entries of a round as one log entry, and returns the wait for its outcome.

@@ -7,6 +7,7 @@
 //!   that this node leads, by [`replica`]. The writes that are [`waiting`] for one item share a [`leader::round`].
 //! - [`requests`]: what makes a request take effect at most once, and an answer final.
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
+//!   A new write also needs a grant of disk [`space`].
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
 //! - [`collections`], [`tally`]: the sizes of item collections and of partitions.
@@ -33,6 +34,7 @@ pub mod partition;
 mod purge;
 pub mod replica;
 pub mod requests;
+pub mod space;
 pub mod stage;
 pub mod state;
 pub mod tally;

@@ -246,7 +246,12 @@ impl LedPartition {
     /// # Errors
     /// [`Refusal::StorageFailed`] if the stored item cannot be read, or as [`LedPartition::check_timestamp`].
     pub fn item_writes(&self, change: &DecidedChange<'_>) -> Result<ItemWrites, Refusal> {
-        let ItemWrites { changes, index_units } = self.plain_writes(change)?;
+        let ItemWrites { mut changes, index_units } = self.plain_writes(change)?;
+        // The old item is decrypted and decompressed, so compare it before the changes are sealed.
+        // A deletion may append the whole item, but only in records that end by themselves.
+        changes.frees_space = change.old.is_some_and(|old| {
+            change.new.is_none() || changes.size_bytes() < change.key.len() + old.as_bytes().len()
+        });
         Ok(ItemWrites { changes: self.sealed(changes)?, index_units })
     }
 

@@ -18,6 +18,7 @@ use super::guard::Known;
 use super::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use super::outcome::{Outcome, REFUSED};
 use super::replica::Replica;
+use super::space::SpaceGrant;
 
 /// The bits of a [`located`] id that stay random.
 const RANDOM_BITS: u32 = 88;
@@ -109,7 +110,7 @@ impl Leader {
     }
 
     /// Logs an answer under the id of its request, unless the group remembers that id.
-    /// `latch` is the one that the request's own attempts take.
+    /// `latch` is the one that the request's own attempts take. `grant` counts only for a new entry.
     ///
     /// # Errors
     /// As [`Leader::log`].
@@ -118,6 +119,7 @@ impl Leader {
         &self,
         message: &FinalizeMessage,
         latch: Box<dyn Send>,
+        grant: Result<SpaceGrant, Refusal>,
         deadline: Instant,
     ) -> Result<Finality, Refusal> {
         let finality = |remembered: Bytes| match remembered == message.outcome {
@@ -139,7 +141,8 @@ impl Leader {
             }
         }
         let outcome = Unconfirmed::new(message.outcome.clone());
-        self.log(remembering(message.request_id), outcome, latch, deadline).await.map(finality)
+        let entry = remembering(grant?, message.request_id);
+        self.log(entry, outcome, latch, deadline).await.map(finality)
     }
 
     /// Logs that these requests took effect in another group, each with its outcome.
@@ -150,17 +153,21 @@ impl Leader {
     pub async fn remember(
         &self,
         requests: &[(RequestId, Bytes)],
+        grant: SpaceGrant,
         deadline: Instant,
     ) -> Result<(), Refusal> {
         let new = requests.iter().filter(|(id, _)| !self.local.replica.remembers(*id));
         let logged = new.map(|(id, outcome)| {
-            self.log(remembering(*id), Unconfirmed::new(outcome.clone()), (), deadline)
+            self.log(remembering(grant, *id), Unconfirmed::new(outcome.clone()), (), deadline)
         });
         try_join_all(logged).await.map(drop)
     }
 }
 
 /// Returns an entry that writes nothing, and makes the group remember `request_id`.
-fn remembering(request_id: RequestId) -> Entry {
-    Entry { request_id: Some(request_id), ..Entry::new(LogTarget::GROUP, Changes::default()) }
+fn remembering(grant: SpaceGrant, request_id: RequestId) -> Entry {
+    Entry {
+        request_id: Some(request_id),
+        ..Entry::new_write(grant, LogTarget::GROUP, Changes::default())
+    }
 }

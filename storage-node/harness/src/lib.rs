@@ -13,6 +13,7 @@
 
 pub mod churn;
 mod clones;
+mod disks;
 mod machines;
 mod networks;
 mod places;
@@ -43,6 +44,7 @@ use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use stator_volume::identity::volume::{Founding, FoundingNode};
 use tokio::time::{Instant, sleep};
 
+pub use self::disks::SimulatedDisk;
 use self::machines::Site;
 pub use self::networks::Network;
 pub use self::places::{Deployment, EmptyProcess};
@@ -72,6 +74,8 @@ pub struct Surroundings {
     pub has_real_timing: bool,
     /// Whether nodes call addresses, as real ones do. Otherwise a call goes straight to the node with its id.
     pub has_addresses: bool,
+    /// Whether each node has a [`SimulatedDisk`]. Otherwise no disk is ever short.
+    pub has_disks: bool,
     pub guarding: Guarding,
     pub region: &'static str,
     /// Of all clocks of the cluster.
@@ -88,6 +92,7 @@ impl Default for Surroundings {
             has_spare: false,
             has_real_timing: false,
             has_addresses: false,
+            has_disks: false,
             guarding: Guarding::Off,
             region: "us-east-1",
             clock_ahead: Duration::ZERO,

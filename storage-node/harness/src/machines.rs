@@ -16,6 +16,7 @@ use stator_core::addresses::Addresses;
 use stator_core::options::Upkeep;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::{Database, DatabaseMetrics, DatabaseOptions};
+use stator_engine::Engine;
 use stator_engine::testing::{RecordingEngine, Written};
 use stator_formats::FormatLevel;
 use stator_group::state::GroupRanges;
@@ -43,7 +44,7 @@ use tokio::time::{Instant, sleep};
 
 use super::rollbacks::{Guarding, StoredRecord};
 use super::wires::Wire;
-use super::{Deployment, GROUPS, SOON, Surroundings, TestNodes};
+use super::{Deployment, GROUPS, SOON, SimulatedDisk, Surroundings, TestNodes};
 
 type Guards = (Arc<RollbackGuard>, Arc<Scrub>);
 
@@ -65,6 +66,8 @@ pub(super) struct Site {
     /// For the file `scrub` of each process.
     directories: Mutex<Vec<TempDir>>,
     keys: Mutex<BTreeMap<NodeId, Arc<KeySource>>>,
+    /// By the names of the nodes.
+    pub(super) disks: Mutex<BTreeMap<String, Arc<SimulatedDisk>>>,
 }
 
 #[derive(Clone)]
@@ -127,6 +130,7 @@ impl Site {
             metrics,
             directories,
             keys: Mutex::default(),
+            disks: Mutex::default(),
             places: Mutex::default(),
             clock_errors: Mutex::default(),
         }
@@ -169,6 +173,21 @@ impl Site {
             ahead: Duration::from_secs(seconds) + self.surroundings.clock_ahead,
         };
         Arc::new(CheckedClock::new(Arc::new(clock)))
+    }
+
+    /// Puts the engine of a process on its disk.
+    fn mount(
+        &self,
+        name: &str,
+        engine: Arc<dyn Engine>,
+        owner: &TaskOwner,
+    ) -> (Arc<dyn Engine>, Disk) {
+        if !self.surroundings.has_disks {
+            return (engine, Disk::new(None, DiskMetrics::default()));
+        }
+        let (simulated, disk) = SimulatedDisk::start(engine, owner);
+        self.disks.lock().insert(name.to_owned(), Arc::clone(&simulated));
+        (simulated, disk)
     }
 
     fn timing(&self) -> Timing {
@@ -398,6 +417,7 @@ impl TestNodes {
     ) -> Arc<Database> {
         let (site, owner, node_id) = (&self.site, TaskOwner::new("node"), machine.identity.node_id);
         let Machine { identity, rack, engine, log, .. } = machine.clone();
+        let (engine, disk) = site.mount(&identity.name, engine, &owner);
         let (clock, metrics) = (site.clock(node_id, &place.machine), ReplicationMetrics::default());
         site.metrics.lock().push(metrics.clone());
         let has_addresses = site.surroundings.has_addresses;
@@ -427,7 +447,7 @@ impl TestNodes {
             identity,
             rack,
             engine,
-            disk: Disk::new(None, DiskMetrics::default()),
+            disk,
             replication: started.await.unwrap(),
             transport,
             addresses,

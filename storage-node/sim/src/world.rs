@@ -1,11 +1,12 @@
 //! Three nodes with the timing of production, in a world that is slow, wrong or moved.
 //!
 //! [`liveness`] checks invariant 12 and [`administration`] invariant 13, each in worlds that a seed draws. The other modules have one
-//! history for each known kind of fault.
+//! history for each known kind of fault. [`full_disks`] checks invariants 13 and 14 together.
 
 mod addresses;
 mod administration;
 mod clocks;
+mod full_disks;
 mod liveness;
 mod slow_disks;
 

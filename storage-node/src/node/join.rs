@@ -251,7 +251,9 @@ impl Joining {
     async fn wait_for_disk(&self) -> Result<Option<u64>, StartError> {
         let unusable = |source| StartError::DataDir { path: self.volume.path().to_owned(), source };
         let waits = |reason| self.readiness.set_not_ready(reason);
-        self.disk.wait_for_start(waits).await.map_err(unusable)?;
+        // One memtable takes writes, and two may wait for their flush.
+        let flush_bytes = 3 * self.options.engine.options().memtable_size_bytes_max;
+        self.disk.wait_for_start(flush_bytes, waits).await.map_err(unusable)?;
         self.disk.size_bytes().map_err(unusable)
     }
 

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use futures::future::select_all;
 use http::StatusCode;
 use serde_json::{Value, json};
 use stator_engine::{DiskEngine, Engine as _, EngineOptions, Journal, Keyspace, WriteBatch};
@@ -27,6 +28,7 @@ const SEGMENT_MIB: u64 = 16;
 const DISK_MIB: u32 = 1_024;
 /// The log that a node keeps on that disk. A cut never leaves less.
 const LOG_KEPT_MIB: u64 = DISK_MIB as u64 / 16;
+const RESERVED: &str = "stator_disk_reserved_bytes";
 const EARLIEST: &str = "EarliestRestorableDateTime";
 /// The archive retries after 30 s, and then compresses all changes on a low priority.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(300);
@@ -90,6 +92,24 @@ impl SmallDisk {
         }
         path
     }
+
+    /// Extends or shortens the file of [`Self::fill`], so that about `free_mib` are free.
+    fn leave_free(&self, free_mib: u64) {
+        self.fill_further(free_mib);
+        self.release_mib(free_mib.saturating_sub(self.free_mib()));
+    }
+
+    /// Shortens the file of [`Self::fill`].
+    fn release_mib(&self, mib: u64) {
+        let path = self.seen_from_outside().join("foreign");
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        file.set_len(file.metadata().unwrap().len() - (mib << 20)).unwrap();
+    }
+
+    fn free_mib(&self) -> u64 {
+        let disk = rustix::fs::statvfs(self.seen_from_outside()).unwrap();
+        (disk.f_bavail * disk.f_frsize) >> 20
+    }
 }
 
 impl Drop for SmallDisk {
@@ -122,15 +142,17 @@ pub(crate) fn put(table: &str, number: usize, size: usize) -> Value {
 /// lacks the unflushed items. Afterwards the log can free less than one segment, also across a start, and the reserve exceeds that.
 async fn wait_until_settled(client: &Client, node: &Process) {
     eventually("cut and flushed", || async {
-        let (_, metrics) = client.get(node.ops, "/metrics").await.unwrap();
-        let mib = |name: &str| {
-            let bytes = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-            bytes.unwrap().parse::<u64>().unwrap() >> 20
-        };
-        mib("stator_log_size_bytes") < LOG_KEPT_MIB + SEGMENT_MIB
-            && mib("stator_disk_reserved_bytes") > FREE_MIB + SEGMENT_MIB
+        mebibytes(client, node, "stator_log_size_bytes").await < LOG_KEPT_MIB + SEGMENT_MIB
+            && mebibytes(client, node, RESERVED).await > FREE_MIB + SEGMENT_MIB
     })
     .await;
+}
+
+/// Returns the value of a metric of bytes.
+async fn mebibytes(client: &Client, node: &Process, name: &str) -> u64 {
+    let (_, metrics) = client.get(node.ops, "/metrics").await.unwrap();
+    let bytes = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    bytes.unwrap().parse::<u64>().unwrap() >> 20
 }
 
 #[tokio::test]
@@ -182,8 +204,14 @@ async fn a_full_disk_takes_no_more_data_and_deletions_make_space() {
     assert_eq!(refused, "ServiceUnavailable");
     assert!(client.get_item(node.api, "small", &pk(0)).await.is_object());
 
-    // Writes that make the data smaller go on, up to the deletion of a table.
-    client.put_item(node.api, "large", &item(0, 10)).await;
+    // Above the floor, writes that make the data smaller go on.
+    let reserved_mib = mebibytes(&client, &node, RESERVED).await;
+    disk.leave_free(reserved_mib * 3 / 4);
+    eventually("shrinking", || async {
+        let written = client.try_call(node.api, "PutItem", &put("large", 0, 10)).await;
+        written.is_some_and(|(status, _)| status == StatusCode::OK)
+    })
+    .await;
     for number in 1..20 {
         client.delete_item(node.api, "large", &pk(number)).await;
     }
@@ -287,6 +315,139 @@ async fn the_status_names_the_stream_that_fills_a_disk_and_a_trim_frees_it() {
     while client.post_admin(node.api, &path, &all["request"]).await["isComplete"] == false {}
     assert!(read_stream(&client, node.api, &arn).await.0.is_empty());
     eventually("taking data again", || is_accepted(put("small", 1, 100_000))).await;
+}
+
+/// A node whose disk is full of a table's items, and of its stream with old images.
+struct FullOfItems {
+    node: Process,
+    client: Client,
+    disk: SmallDisk,
+    count: usize,
+}
+
+impl FullOfItems {
+    /// Writes until the status has an error with an action of `kind`. Others take `other_mib`.
+    async fn start(other_mib: u32, kind: &str) -> Self {
+        let disk = SmallDisk::new(490 + other_mib);
+        disk.fill(490);
+        let node = disk.dev();
+        let client = Client::signed();
+        node.wait_ready(&client).await;
+        for table in [TABLE, "small"] {
+            client.create_table(node.api, table).await;
+        }
+        let view = json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
+        set_stream(&client, node.api, view).await;
+        let mut full = Self { node, client, disk, count: 0 };
+        let written = AtomicUsize::new(0);
+        eventually(kind, || async {
+            let next = || put(TABLE, written.load(Ordering::Relaxed), 300_000);
+            while full.send("PutItem", next()).await.0 == StatusCode::OK {
+                written.fetch_add(1, Ordering::Relaxed);
+            }
+            let status = full.client.admin(full.node.api, "GET", "/v1/cluster").await.unwrap();
+            let finding = &status["findings"][0];
+            finding["severity"] == "error" && finding["action"]["kind"] == kind
+        })
+        .await;
+        full.count = written.into_inner();
+        full
+    }
+
+    async fn send(&self, operation: &str, request: Value) -> (StatusCode, Value) {
+        self.client.try_call(self.node.api, operation, &request).await.expect("the node has ended")
+    }
+
+    async fn delete(&self, number: usize) -> (StatusCode, Value) {
+        self.send("DeleteItem", deletion("DeleteItem", number)).await
+    }
+
+    async fn trim_until_data_is_taken(&self) {
+        let client = &self.client;
+        let api = self.node.api;
+        let path = format!("/v1/tables/{TABLE}/trim-stream");
+        let all = json!({"keepSeconds": 0});
+        let preview = client.post_admin(api, &format!("{path}/preview"), &all).await;
+        while client.post_admin(api, &path, &preview["request"]).await["isComplete"] == false {}
+        eventually("taking data again", || async {
+            self.send("PutItem", put("small", 1, 100_000)).await.0 == StatusCode::OK
+        })
+        .await;
+    }
+}
+
+/// Each deletion appends the old item to the stream. In release 0.5 that took the disk to zero.
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn deletions_with_old_images_stop_at_the_floor_and_the_node_starts_again() {
+    let mut full = FullOfItems::start(0, "trimStream").await;
+    let next = AtomicUsize::new(0);
+    let until_refused = async || loop {
+        let number = next.fetch_add(1, Ordering::Relaxed);
+        assert!(number < full.count, "no deletion was refused");
+        let (status, answer) = full.delete(number).await;
+        if status != StatusCode::OK {
+            let text = answer.to_string();
+            let reasons = ["TableWriteDiskSpaceExceeded", "also deletions"];
+            assert!(reasons.iter().any(|reason| text.contains(reason)), "{text}");
+            return;
+        }
+    };
+    select_all((0..32).map(|_| Box::pin(until_refused()))).await;
+    full.node.kill();
+    full.node.start();
+    full.node.wait_ready(&full.client).await;
+
+    let newest = AtomicUsize::new(full.count - 1);
+    for operation in ["DeleteItem", "BatchWriteItem", "TransactWriteItems", "ExecuteStatement"] {
+        eventually(&format!("refusing {operation}"), || async {
+            // Less than any floor. The node may free some of it again.
+            full.disk.fill_further(30);
+            let request = deletion(operation, newest.load(Ordering::Relaxed));
+            let (status, answer) = full.send(operation, request).await;
+            newest.fetch_sub((status == StatusCode::OK).into(), Ordering::Relaxed);
+            status == StatusCode::SERVICE_UNAVAILABLE
+                && answer.to_string().contains("refused, also deletions")
+        })
+        .await;
+    }
+    full.trim_until_data_is_taken().await;
+    assert_eq!(full.delete(newest.into_inner()).await.0, StatusCode::OK);
+}
+
+/// Returns the request of `operation` that deletes an item.
+fn deletion(operation: &str, number: usize) -> Value {
+    let delete = json!({"TableName": TABLE, "Key": pk(number)});
+    match operation {
+        "BatchWriteItem" => {
+            json!({"RequestItems": {TABLE: [{"DeleteRequest": {"Key": pk(number)}}]}})
+        }
+        "TransactWriteItems" => json!({"TransactItems": [{"Delete": delete}]}),
+        "ExecuteStatement" => {
+            json!({"Statement": format!("DELETE FROM {TABLE} WHERE pk = '{number}'")})
+        }
+        _ => delete,
+    }
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn a_node_on_a_disk_without_any_space_says_how_much_to_free_and_that_suffices() {
+    let mut full = FullOfItems::start(200, "removeOtherFiles").await;
+    full.node.kill();
+    // As release 0.5 left it.
+    std::fs::remove_file(full.disk.seen_from_outside().join("data/spare")).unwrap();
+    full.disk.fill_further(0);
+    full.node.start();
+    let reason = async || full.node.ready(&full.client).await.err().unwrap_or_default();
+    eventually("waiting for space", || async { reason().await.contains("is full") }).await;
+    let reason = reason().await;
+    let place = format!(" MiB on the file system at {},", full.disk.path.display());
+    let amount = reason.split_once(&place).and_then(|(before, _)| before.rsplit_once("Free "));
+    full.disk.release_mib(amount.expect(&reason).1.parse().unwrap());
+    full.node.wait_ready(&full.client).await;
+    full.trim_until_data_is_taken().await;
+    assert!(full.client.get_item(full.node.api, TABLE, &pk(full.count - 1)).await.is_object());
 }
 
 #[tokio::test]

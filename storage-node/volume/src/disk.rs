@@ -2,13 +2,15 @@
 //!
 //! A deletion needs space before it frees any: for the log, for the engine's journal, and for the files that a compaction
 //! writes before it removes the old ones. So the node keeps a reserve free, and refuses writes that add data once only the
-//! reserve is left. If something else fills the disk, the node removes its spare file, which makes space for a start and for
-//! deletions.
+//! reserve is left. Deletions may use the reserve down to its floor ([`DiskStatus::floor_bytes`]).
+//! If something else fills the disk, the node removes its spare file, to make space for a start.
 //!
 //! The decisions are pure (`reserve_bytes`, `Shortage`); [`Disk`] looks and acts.
 
+use std::fmt::Debug;
 use std::fs::File;
 use std::io::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,8 +45,7 @@ const MARGIN_BYTES_MAX: u64 = 4 << 30;
 /// The space that a few flushes and segments of the log take.
 const STEPS_BYTES: u64 = 256 << 20;
 
-/// The space that a start needs: two segments of the log, and a little for everything else.
-const START_BYTES: u64 = 36 << 20;
+const START_BYTES: u64 = DiskStatus::START_BYTES;
 
 /// The file that the node removes when nothing else is left, and how much of the disk it may take.
 const SPARE_FILE: &str = "spare";
@@ -88,17 +89,54 @@ fn pause_after(status: &DiskStatus) -> Duration {
         .clamp(LOOK_EVERY, LOOK_EVERY_MAX)
 }
 
-/// Whether a disk is short of space. It stays short until an eighth more than the reserve is free, so that the node does not
-/// accept and refuse writes in turn.
+/// Whether a disk is short of space. It stays short up to [`DiskStatus::recovered_bytes`].
 #[derive(Debug, Default)]
 struct Shortage(bool);
 
 impl Shortage {
     fn look(&mut self, free_bytes: u64, reserved_bytes: u64) -> bool {
-        let enough =
-            if self.0 { reserved_bytes.saturating_add(reserved_bytes / 8) } else { reserved_bytes };
+        let disk = DiskStatus { reserved_bytes, ..DiskStatus::default() };
+        let enough = if self.0 { disk.recovered_bytes() } else { reserved_bytes };
         self.0 = free_bytes < enough;
         self.0
+    }
+}
+
+/// What a [`Disk`] measures: the file system of a data directory, or a simulated one.
+pub trait FileSystem: Debug + Send + Sync {
+    /// Returns its size, and the space that this process may use, both in bytes.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    fn space(&self) -> io::Result<(u64, u64)>;
+
+    /// Returns the bytes of the Raft log and of received snapshots.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    fn log_bytes(&self) -> io::Result<u64>;
+
+    /// Returns the data directory, which has the spare file. `None` in a simulation.
+    fn directory(&self) -> Option<&Path>;
+}
+
+/// The file system of a data directory.
+#[derive(Debug)]
+struct Mounted(PathBuf);
+
+impl FileSystem for Mounted {
+    fn space(&self) -> io::Result<(u64, u64)> {
+        space(&self.0)
+    }
+
+    fn log_bytes(&self) -> io::Result<u64> {
+        // A file that was removed meanwhile takes no space.
+        let files = fs::read_dir(self.0.join(LOG))?.filter_map(|file| file.ok()?.metadata().ok());
+        Ok(files.map(|file| file.len()).sum())
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.0)
     }
 }
 
@@ -106,7 +144,7 @@ impl Shortage {
 #[derive(Clone, Debug)]
 pub struct Disk {
     /// `None` for a node in memory, which is never short.
-    directory: Option<Arc<Path>>,
+    file_system: Option<Arc<dyn FileSystem>>,
     status: Arc<Mutex<DiskStatus>>,
     looked: Arc<Notify>,
     metrics: DiskMetrics,
@@ -150,12 +188,13 @@ impl Disk {
     /// The disk that holds `directory`; without one, a disk that is never short.
     #[must_use]
     pub fn new(directory: Option<PathBuf>, metrics: DiskMetrics) -> Self {
-        Self {
-            directory: directory.map(Into::into),
-            status: Arc::default(),
-            looked: Arc::default(),
-            metrics,
-        }
+        Self::on(directory.map(|path| Arc::new(Mounted(path)) as _), metrics)
+    }
+
+    /// The disk that has `file_system`; without one, a disk that is never short.
+    #[must_use]
+    pub fn on(file_system: Option<Arc<dyn FileSystem>>, metrics: DiskMetrics) -> Self {
+        Self { file_system, status: Arc::default(), looked: Arc::default(), metrics }
     }
 
     /// The status at the last look.
@@ -174,11 +213,7 @@ impl Disk {
     /// # Errors
     /// Any error of the file system.
     pub fn log_bytes(&self) -> io::Result<Option<u64>> {
-        let Some(directory) = &self.directory else { return Ok(None) };
-        // A file that was removed meanwhile takes no space.
-        let files =
-            fs::read_dir(directory.join(LOG))?.filter_map(|file| file.ok()?.metadata().ok());
-        Ok(Some(files.map(|file| file.len()).sum()))
+        self.file_system.as_ref().map(|it| it.log_bytes()).transpose()
     }
 
     /// The size of the disk; `None` for a node in memory.
@@ -186,17 +221,16 @@ impl Disk {
     /// # Errors
     /// Any error of the file system.
     pub fn size_bytes(&self) -> io::Result<Option<u64>> {
-        let directory = self.directory.as_deref();
-        directory.map(|path| Ok(space(path)?.0)).transpose()
+        self.file_system.as_ref().map(|it| Ok(it.space()?.0)).transpose()
     }
 
     /// Waits until the disk has space for a start, and removes the spare file if that helps. Calls `waits` with the reason while
-    /// it waits.
+    /// it waits. `flush_bytes` is the most that the engine flushes when it has replayed the log.
     ///
     /// # Errors
     /// Any error of the file system.
-    pub async fn wait_for_start(&self, waits: impl Fn(String)) -> io::Result<()> {
-        let Some(directory) = &self.directory else {
+    pub async fn wait_for_start(&self, flush_bytes: u64, waits: impl Fn(String)) -> io::Result<()> {
+        let Some(directory) = self.file_system.as_ref().and_then(|it| it.directory()) else {
             return Ok(());
         };
         loop {
@@ -207,19 +241,14 @@ impl Disk {
             if free >= START_BYTES {
                 return Ok(());
             }
-            waits(format!(
-                "the disk of {} is full: {} are free, and the node needs {} to start",
-                directory.display(),
-                mebibytes(free),
-                mebibytes(START_BYTES)
-            ));
+            waits(start_text(directory, free, flush_bytes));
             sleep(LOOK_EVERY * 4).await;
         }
     }
 
     /// Follows the disk until the node stops, and tells the engine how much space it has.
     pub fn watch(&self, engine: Arc<dyn Engine>, tasks: &TaskOwner) {
-        let Some(directory) = self.directory.clone() else {
+        let Some(file_system) = self.file_system.clone() else {
             return;
         };
         let (disk, token, owner) = (self.clone(), tasks.token(), tasks.clone());
@@ -227,9 +256,10 @@ impl Disk {
             let shortage = Arc::new(Mutex::new(Shortage::default()));
             loop {
                 let (own, engine) = (disk.clone(), Arc::clone(&engine));
-                let (directory, shortage) = (Arc::clone(&directory), Arc::clone(&shortage));
+                let file_system = Arc::clone(&file_system);
+                let shortage = Arc::clone(&shortage);
                 let looked = owner.spawn_blocking("look at disk", move || {
-                    if let Err(problem) = own.look(&directory, &*engine, &mut shortage.lock()) {
+                    if let Err(problem) = own.look(&*file_system, &*engine, &mut shortage.lock()) {
                         tracing::warn!(%problem, "cannot determine the free disk space");
                     }
                 });
@@ -249,11 +279,11 @@ impl Disk {
 
     fn look(
         &self,
-        directory: &Path,
+        file_system: &dyn FileSystem,
         engine: &dyn Engine,
         shortage: &mut Shortage,
     ) -> io::Result<()> {
-        let (size_bytes, free_bytes) = space(directory)?;
+        let (size_bytes, free_bytes) = file_system.space()?;
         let reserved_bytes = reserve_bytes(size_bytes, engine.compaction_size_bytes());
         let was_short = shortage.0;
         let is_short = shortage.look(free_bytes, reserved_bytes);
@@ -280,9 +310,10 @@ impl Disk {
                 tracing::info!(free, reserved, "the disk has free space again");
             }
         }
+        let Some(directory) = file_system.directory() else { return Ok(()) };
         if free_bytes < START_BYTES {
             if give_up_spare(directory)? {
-                tracing::warn!("releasing the spare file so that deletions can continue");
+                tracing::warn!("releasing the spare file to make space for a start");
             }
         } else if !is_short {
             make_spare(directory, size_bytes, free_bytes - reserved_bytes)?;
@@ -295,11 +326,34 @@ impl Disk {
 #[must_use]
 pub fn shortage_text(node: &str, disk: &DiskStatus) -> String {
     format!(
-        "the disk of storage node {node} is low on space: {} of {} are free, and {} are kept for deletions",
+        "the disk of storage node {node} is low on space: {} of {} are free, and its reserve is {}",
         mebibytes(disk.free_bytes),
         mebibytes(disk.size_bytes),
         mebibytes(disk.reserved_bytes)
     )
+}
+
+/// Returns the message of a node that cannot start. It says how much to free, and where.
+///
+/// The amount includes the first flush. A node that has only enough to start may exit at it.
+fn start_text(directory: &Path, free_bytes: u64, flush_bytes: u64) -> String {
+    let missing_bytes = (START_BYTES + flush_bytes).saturating_sub(free_bytes);
+    format!(
+        "the disk of {data} is full: {} are free. Free {} on the file system at {}, or enlarge \
+         the volume by as much. The node then starts by itself. Delete none of its files in {data}",
+        mebibytes(free_bytes),
+        mebibytes(missing_bytes.next_multiple_of(1 << 20)),
+        mount_point(directory).display(),
+        data = directory.display(),
+    )
+}
+
+/// Returns the topmost directory that is on the same file system as `directory`.
+fn mount_point(directory: &Path) -> PathBuf {
+    let device = |path: &Path| fs::metadata(path).map(|it| it.dev()).ok();
+    let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    let on_same = directory.ancestors().take_while(|path| device(path) == device(&directory));
+    on_same.last().unwrap_or(&directory).to_owned()
 }
 
 fn mebibytes(bytes: u64) -> String {
@@ -391,9 +445,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let disk = Disk::new(Some(path.to_owned()), DiskMetrics::default());
-        disk.wait_for_start(|reason| panic!("{reason}")).await.unwrap();
+        disk.wait_for_start(0, |reason| panic!("{reason}")).await.unwrap();
         let mut shortage = Shortage::default();
-        disk.look(path, &MemoryEngine::new(), &mut shortage).unwrap();
+        disk.look(&Mounted(path.to_owned()), &MemoryEngine::new(), &mut shortage).unwrap();
         let status = disk.status();
         assert!(status.free_bytes > 0 && status.free_bytes <= status.size_bytes);
         assert!(!status.is_short, "the test has a disk with space");

@@ -52,6 +52,31 @@ pub enum Action {
         /// Whether it needs `--deleted`.
         deleted: bool,
     },
+    /// Delete items of a table, or the table.
+    DeleteItems {
+        /// The name of the table.
+        table: String,
+    },
+    /// Delete a table. The disks are too full for deletions of items.
+    DeleteTable {
+        /// The name of the table.
+        table: String,
+    },
+    /// Let the last backup of a deleted table finish, or run `backup-store abandon-last-backup`.
+    AbandonLastBackup {
+        /// The name that the table had.
+        table: String,
+    },
+    /// Repair the backup store, or the link to the Region, for which the changes of a table wait.
+    DrainChangeLog {
+        /// The name of the table.
+        table: String,
+    },
+    /// Remove the files of other programs from a node's disk.
+    RemoveOtherFiles {
+        /// The member's name.
+        node: String,
+    },
     /// Send fewer or cheaper requests to a table, or add capacity.
     ReduceLoad {
         /// The name of the table.

@@ -2,7 +2,7 @@
 
 use super::{Action, Commands, Finding, Severity};
 use crate::text::{counted, shell_word, size, span};
-use crate::{ClusterStatus, GroupStatus, NodeStatus, SpaceKind, SpaceUse};
+use crate::{ClusterStatus, DiskStatus, GroupStatus, NodeStatus, SpaceKind, SpaceUse};
 
 /// A disk that will be full within this time gets a note.
 const SOON_SECONDS: u64 = 24 * 3_600;
@@ -25,6 +25,10 @@ pub(super) fn of_disk(
                 counted(node.paused_groups.len(), "replica")
             ),
         ),
+        _ if disk.is_below_floor() => (
+            Severity::Error,
+            format!("the disk of {name} is full: all writes of items are refused, also deletions"),
+        ),
         _ if disk.is_short => (
             Severity::Error,
             format!("the disk of {name} is full: writes that add data are refused"),
@@ -41,9 +45,8 @@ pub(super) fn of_disk(
     if !uses.is_empty() {
         what += &format!(". Largest: {}", Vec::from_iter(largest).join("; "));
     }
-    let freeing = uses.iter().find_map(|used| remedy_for(used, commands));
-    let (action, freeing) =
-        freeing.unwrap_or_else(|| (Action::Other, "delete tables or items".to_owned()));
+    let remedies = Remedies { node: name, deletes_items: deletes_items(cluster), commands };
+    let (action, freeing) = remedies.best(disk, uses);
     let enlarging = match commands.kubectl {
         Some(_) => "raise spec.volume.size of the StorageCluster",
         None => "enlarge the volume",
@@ -71,32 +74,95 @@ fn is_bypassed(node: &NodeStatus, cluster: &ClusterStatus) -> bool {
     !node.paused_groups.is_empty() && cluster.groups.iter().filter(is_its).all(goes_on)
 }
 
-/// Returns what frees the space of `used`. `None` if a user cannot free it.
-fn remedy_for(used: &SpaceUse, Commands { stator, .. }: &Commands) -> Option<(Action, String)> {
-    let table = used.table.as_deref().unwrap_or_default();
-    let word = shell_word(table);
-    let remedy = match used.kind {
-        SpaceKind::Stream => {
-            let flags = if used.is_deleted { "--deleted --keep 0s" } else { "--keep 1h" };
-            let action = Action::TrimStream { table: table.to_owned(), deleted: used.is_deleted };
-            let command = format!("{stator} trim-stream {word} {flags}");
-            let newer = if used.is_deleted { "" } else { " or a shorter age" };
-            return Some((action, format!("give up old stream records with `{command}`{newer}")));
-        }
-        SpaceKind::Items | SpaceKind::Indexes if used.is_deleted => format!(
-            "let the last backup of {table} finish, or give that table up with `{stator} backup-store abandon-last-backup {word}`"
-        ),
-        SpaceKind::Items => format!("delete tables or items, such as those of {table}"),
-        SpaceKind::Indexes => format!("delete items or global indexes of {table}"),
-        SpaceKind::IndexBacklog => format!("let the global indexes of {table} catch up"),
-        SpaceKind::ChangeLog => {
-            format!("repair the backup store or the link to the Region that {table} waits for")
-        }
-        SpaceKind::Garbage => return Some((Action::Wait, "wait for the compactions".to_owned())),
-        SpaceKind::OtherFiles => "remove files of other programs from that disk".to_owned(),
-        SpaceKind::RaftLog | SpaceKind::Internal => return None,
+/// Whether the cluster accepts deletions of items: no disk that stores them is below its floor.
+fn deletes_items(cluster: &ClusterStatus) -> bool {
+    let refuses = |node: &NodeStatus| {
+        node.disk.as_ref().is_some_and(DiskStatus::is_below_floor) && !is_bypassed(node, cluster)
     };
-    Some((Action::Other, remedy))
+    !cluster.nodes.iter().any(refuses)
+}
+
+/// Finds what frees space on the disk of `node`.
+struct Remedies<'a> {
+    node: &'a str,
+    deletes_items: bool,
+    commands: &'a Commands,
+}
+
+impl Remedies<'_> {
+    /// Returns the remedy for the largest of `uses` that a user can free.
+    ///
+    /// A trim goes before the deletion of items if it alone ends the shortage. It loses no item,
+    /// and a deletion may only move the item into the stream.
+    fn best(&self, disk: &DiskStatus, uses: &[SpaceUse]) -> (Action, String) {
+        let missing_bytes = disk.recovered_bytes().saturating_sub(disk.free_bytes);
+        let ends_shortage = |used: &&SpaceUse| {
+            disk.is_short && used.kind == SpaceKind::Stream && used.size_bytes >= missing_bytes
+        };
+        let trim = uses.iter().find(ends_shortage).and_then(|used| self.of(used));
+        match (uses.iter().find_map(|used| self.of(used)), trim) {
+            (Some((Action::DeleteItems { .. } | Action::DeleteTable { .. }, _)), Some(trim)) => {
+                trim
+            }
+            (Some(largest), _) => largest,
+            (None, _) => {
+                let data = if self.deletes_items { "tables or items" } else { "tables" };
+                (Action::Other, format!("trim streams, delete {data}"))
+            }
+        }
+    }
+
+    /// Returns what frees the space of `used`. `None` if a user cannot free it.
+    fn of(&self, used: &SpaceUse) -> Option<(Action, String)> {
+        let stator = &self.commands.stator;
+        let name = used.table.as_deref().unwrap_or_default();
+        let word = shell_word(name);
+        let table = name.to_owned();
+        Some(match used.kind {
+            SpaceKind::Stream => {
+                let flags = if used.is_deleted { "--deleted --keep 0s" } else { "--keep 1h" };
+                let command = format!("{stator} trim-stream {word} {flags}");
+                let newer = if used.is_deleted { "" } else { " or a shorter age" };
+                (
+                    Action::TrimStream { table, deleted: used.is_deleted },
+                    format!("give up old stream records with `{command}`{newer}"),
+                )
+            }
+            SpaceKind::Items | SpaceKind::Indexes if used.is_deleted => (
+                Action::AbandonLastBackup { table },
+                format!(
+                    "let the last backup of {name} finish, or give that table up with \
+                     `{stator} backup-store abandon-last-backup {word}`"
+                ),
+            ),
+            SpaceKind::Items if self.deletes_items => (
+                Action::DeleteItems { table },
+                format!("delete tables or items, such as those of {name}"),
+            ),
+            SpaceKind::Items => {
+                (Action::DeleteTable { table }, format!("delete tables, such as {name}"))
+            }
+            SpaceKind::Indexes if self.deletes_items => {
+                (Action::DeleteItems { table }, format!("delete items or global indexes of {name}"))
+            }
+            SpaceKind::Indexes => {
+                (Action::DeleteTable { table }, format!("delete {name} or its global indexes"))
+            }
+            SpaceKind::IndexBacklog => {
+                (Action::Wait, format!("let the global indexes of {name} catch up"))
+            }
+            SpaceKind::ChangeLog => (
+                Action::DrainChangeLog { table },
+                format!("repair the backup store or the link to the Region that {name} waits for"),
+            ),
+            SpaceKind::Garbage => (Action::Wait, "wait for the compactions".to_owned()),
+            SpaceKind::OtherFiles => (
+                Action::RemoveOtherFiles { node: self.node.to_owned() },
+                "remove files of other programs from that disk".to_owned(),
+            ),
+            SpaceKind::RaftLog | SpaceKind::Internal => return None,
+        })
+    }
 }
 
 #[cfg(test)]
@@ -116,6 +182,28 @@ mod tests {
         });
         let cluster: ClusterStatus = serde_json::from_value(cluster).unwrap();
         of_disk(&cluster.nodes[2], &cluster, &Commands::default())
+    }
+
+    /// Its floor is 80 MiB, and it takes data again at 180 MiB.
+    fn short_disk(free_mib: u64) -> Value {
+        json!({"isShort": true, "freeBytes": free_mib << 20, "reservedBytes": 160 << 20})
+    }
+
+    #[test]
+    fn a_trim_that_suffices_goes_first_and_no_refused_deletion_is_advised() {
+        let action = |free_mib, stream_mib: u64| {
+            let uses = json!([
+                {"kind": "Items", "table": "app", "sizeBytes": 400 << 20},
+                {"kind": "Stream", "table": "app", "sizeBytes": stream_mib << 20},
+            ]);
+            let n3 = json!({"disk": short_disk(free_mib), "space": {"uses": uses}});
+            finding(n3, [true, true]).unwrap().action
+        };
+        let table = || "app".to_owned();
+        assert_eq!(action(80, 100), Action::TrimStream { table: table(), deleted: false });
+        assert_eq!(action(80, 99), Action::DeleteItems { table: table() });
+        assert_eq!(action(79, 101), Action::TrimStream { table: table(), deleted: false });
+        assert_eq!(action(79, 100), Action::DeleteTable { table: table() });
     }
 
     #[test]
@@ -138,7 +226,7 @@ mod tests {
             {"kind": "Items", "table": "users", "sizeBytes": 2 << 20},
             {"kind": "SomethingNew", "sizeBytes": 1},
         ]);
-        let n3 = json!({"disk": {"isShort": true}, "space": {"uses": uses}});
+        let n3 = json!({"disk": short_disk(100), "space": {"uses": uses}});
         let found = finding(n3, [true, true]).unwrap();
         assert_eq!(
             found.what,

@@ -1,6 +1,7 @@
 //! Slows writes down while a tight disk frees its garbage, so that the disk does not become short (ADR 0088). Reads no clock.
 //!
-//! A write is charged after it has happened, because only then is its size known. The next write of the table waits until that is paid.
+//! The leader charges a write for the bytes that it appends. The next write of the table waits
+//! until that is paid.
 //! Tables share the rate equally, so a table that writes little hardly waits.
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use stator_admin_api::DiskStatus;
 use stator_engine::Space;
+use stator_group::space::Footprint;
 use stator_replication::GroupId;
 use stator_table::keys::StorageId;
 use stator_volume::disk::{cushion_bytes, space_of};
@@ -20,35 +22,73 @@ const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 /// A table owes no more than this, so that one burst does not stop it for long.
 const DEBT_MAX: Duration = Duration::from_secs(15);
 
-/// Returns the rate of writes for a disk that is freeing garbage. `None` if it has ample space.
-pub(super) fn bytes_per_second(disk: &DiskStatus) -> Option<u64> {
-    let beyond_cushion = disk.usable_bytes().saturating_sub(cushion_bytes(disk));
-    let rate = disk.usable_bytes() / FILL_SECONDS + beyond_cushion / FILL_SECONDS_BEYOND_CUSHION;
-    (space_of(disk) != Space::Ample).then_some(rate.max(BYTES_PER_SECOND_MIN))
+/// The bytes a second that writes may append to a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rate {
+    /// For writes that add data. They spend the space above the reserve.
+    adding: u64,
+    /// For writes that free space later. They spend the space above the floor.
+    freeing: u64,
 }
 
-/// The pace of the writes that clients send to this node.
+impl Rate {
+    /// Returns the rate for a disk that is short or frees garbage. `None` if it has ample space.
+    pub(super) fn of(disk: &DiskStatus) -> Option<Self> {
+        let beyond_cushion = disk.usable_bytes().saturating_sub(cushion_bytes(disk));
+        let adding =
+            disk.usable_bytes() / FILL_SECONDS + beyond_cushion / FILL_SECONDS_BEYOND_CUSHION;
+        let adding = adding.max(BYTES_PER_SECOND_MIN);
+        let above_floor = disk.free_bytes.saturating_sub(disk.floor_bytes());
+        let freeing = adding.max(above_floor / FILL_SECONDS);
+        (space_of(disk) != Space::Ample).then_some(Self { adding, freeing })
+    }
+
+    /// Returns the rate that keeps to both.
+    pub(super) fn lower(self, other: Self) -> Self {
+        Self { adding: self.adding.min(other.adding), freeing: self.freeing.min(other.freeing) }
+    }
+
+    /// Returns the share of one of `nodes`.
+    pub(super) fn share(self, nodes: u64) -> Self {
+        Self { adding: self.adding.div_ceil(nodes), freeing: self.freeing.div_ceil(nodes) }
+    }
+}
+
+/// The pace of the new writes in the groups that this node leads.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// This node's share of the rate of each group that has a limit, in bytes a second.
-    pub(super) rates: BTreeMap<GroupId, u64>,
+    /// This node's share of the rate of each group that has a limit.
+    pub(super) rates: BTreeMap<GroupId, Rate>,
     /// When the writes so far of each table will have been paid for.
     paid_at: BTreeMap<StorageId, Instant>,
 }
 
 impl Pace {
-    /// Returns the time until which a write of `table` to `group` waits. It may have passed.
-    pub(super) fn turn(&self, table: StorageId, group: GroupId) -> Option<Instant> {
-        self.paid_at.get(&table).copied().filter(|_| self.rates.contains_key(&group))
+    /// Returns the time until which a write of `table` to `groups` waits. It may have passed.
+    pub(super) fn turn(&self, table: StorageId, groups: &[GroupId]) -> Option<Instant> {
+        self.paid_at.get(&table).copied().filter(|_| self.rate(groups).is_some())
     }
 
-    pub(super) fn charge(&mut self, table: StorageId, group: GroupId, bytes: f64, now: Instant) {
-        let Some(rate) = self.rates.get(&group) else { return };
+    /// Charges `table` for a write that `groups` store.
+    pub(super) fn charge(
+        &mut self,
+        table: StorageId,
+        groups: &[GroupId],
+        footprint: Footprint,
+        now: Instant,
+    ) {
+        let Some(rate) = self.rate(groups) else { return };
+        let rate = if footprint.adds_data { rate.adding } else { rate.freeing };
         self.paid_at.retain(|_, paid_at| *paid_at > now);
         let owed_from = self.paid_at.remove(&table).unwrap_or(now);
         let tables = self.paid_at.len() + 1;
-        let cost = Duration::from_secs_f64(bytes * tables as f64 / *rate as f64);
+        let bytes = footprint.appended_bytes as f64;
+        let cost = Duration::from_secs_f64(bytes * tables as f64 / rate as f64);
         self.paid_at.insert(table, (owed_from + cost).min(now + DEBT_MAX));
+    }
+
+    fn rate(&self, groups: &[GroupId]) -> Option<Rate> {
+        groups.iter().filter_map(|group| self.rates.get(group)).copied().reduce(Rate::lower)
     }
 }
 
@@ -58,28 +98,36 @@ mod tests {
 
     #[test]
     fn the_rate_falls_with_the_free_space() {
-        let mebibytes = |usable: u64| {
-            let (size_bytes, reserved_bytes) = (10_000 << 20, 1_000 << 20);
-            let free_bytes = reserved_bytes + (usable << 20);
-            let disk = DiskStatus { size_bytes, free_bytes, reserved_bytes, is_short: false };
-            bytes_per_second(&disk).map(|rate| rate >> 20)
+        let mebibytes = |free: u64| {
+            let disk = DiskStatus {
+                size_bytes: 10_000 << 20,
+                free_bytes: free << 20,
+                reserved_bytes: 1_000 << 20,
+                is_short: free < 1_000,
+            };
+            Rate::of(&disk).map(|rate| (rate.adding >> 20, rate.freeing >> 20))
         };
-        let rates = [2_000, 1_999, 1_200, 1_000, 120].map(mebibytes);
-        assert_eq!(rates, [None, Some(266), Some(60), Some(8), Some(1)]);
+        assert_eq!(mebibytes(3_000), None);
+        let rates = [2_999, 2_200, 2_000, 1_120, 980, 500].map(|free| mebibytes(free).unwrap());
+        assert_eq!(rates, [(266, 266), (60, 60), (8, 12), (1, 5), (0, 4), (0, 0)]);
     }
 
     #[test]
     fn the_table_that_writes_much_waits() {
         let (tight, ample, now) = (GroupId(1), GroupId(2), Instant::now());
         let [busy, quiet] = [StorageId(1), StorageId(2)];
-        let mut pace = Pace { rates: [(tight, 1_000_000)].into(), ..Pace::default() };
-        let wait = |pace: &Pace, table, group| Some((pace.turn(table, group)? - now).as_millis());
-        pace.charge(busy, tight, 500_000.0, now);
-        pace.charge(busy, ample, 500_000.0, now);
-        pace.charge(quiet, tight, 1_000.0, now);
+        let rate = Rate { adding: 1_000_000, freeing: 2_000_000 };
+        let mut pace = Pace { rates: [(tight, rate)].into(), ..Pace::default() };
+        let wait =
+            |pace: &Pace, table, group| Some((pace.turn(table, &[group])? - now).as_millis());
+        let adding = |appended_bytes| Footprint { appended_bytes, adds_data: true };
+        pace.charge(busy, &[ample, tight], adding(250_000), now);
+        pace.charge(busy, &[tight], Footprint { appended_bytes: 500_000, adds_data: false }, now);
+        pace.charge(busy, &[ample], adding(500_000), now);
+        pace.charge(quiet, &[tight], adding(1_000), now);
         assert_eq!((wait(&pace, busy, tight), wait(&pace, quiet, tight)), (Some(500), Some(2)));
         assert_eq!(wait(&pace, busy, ample), None);
-        pace.charge(busy, tight, 1e9, now);
+        pace.charge(busy, &[tight], adding(1 << 30), now);
         assert_eq!(wait(&pace, busy, tight), Some(DEBT_MAX.as_millis()));
     }
 }

@@ -6,7 +6,8 @@ use stator_admin_api::DiskStatus;
 use stator_replication::{GroupId, NodeId};
 use stator_volume::disk::margin_bytes;
 
-use super::pace::bytes_per_second;
+use super::grant::Limit;
+use super::pace::Rate;
 
 /// What the other nodes have last reported about their disks.
 #[derive(Debug, Default)]
@@ -60,32 +61,42 @@ impl Survey {
                 || is_exhausted && self.behind.contains(&(group.0, me)))
     }
 
-    /// Returns the bytes a second that the tightest voter of a group can take until it has freed its garbage, if there is a limit.
+    /// Returns the rate of the tightest voter of a group that is short or frees garbage, if any.
+    ///
+    /// `is_limiting` says whether this node is such a one, and has not paused its replica.
     pub(super) fn write_rate(
         &self,
-        (me, own, is_reclaiming): (NodeId, &DiskStatus, bool),
+        (me, own, is_limiting): (NodeId, &DiskStatus, bool),
         (group, voters): Group<'_>,
-    ) -> Option<u64> {
+    ) -> Option<Rate> {
         let peers = voters.iter().filter_map(|voter| self.peers.get(voter));
-        let peers = peers.filter(|peer| peer.is_reclaiming && !peer.paused.contains(&group));
-        let own = Some(own).filter(|_| is_reclaiming && voters.contains(&me));
-        peers.map(|peer| &peer.disk).chain(own).filter_map(bytes_per_second).min()
+        let peers = peers.filter(|peer| peer.is_reclaiming || peer.disk.is_short);
+        let peers = peers.filter(|peer| !peer.paused.contains(&group));
+        let own = Some(own).filter(|_| is_limiting && voters.contains(&me));
+        peers.map(|peer| &peer.disk).chain(own).filter_map(Rate::of).reduce(Rate::lower)
     }
 
-    /// Returns the voter whose disk keeps a group from taking more data. `is_paused` says whether this node has paused its replica.
+    /// Returns the voter that is below `limit`, and so keeps a group from taking a write.
+    ///
+    /// `is_paused` says whether this node has paused its replica.
     pub(super) fn obstacle<'a>(
         &'a self,
         (me, own, is_paused): (NodeId, &'a DiskStatus, bool),
         (group, voters): Group<'_>,
+        limit: Limit,
     ) -> Option<(NodeId, &'a DiskStatus)> {
         let known = voters.iter().filter_map(|voter| match self.peers.get(voter) {
             _ if *voter == me => Some((me, own, is_paused)),
             peer => peer.map(|peer| (*voter, &peer.disk, peer.paused.contains(&group))),
         });
-        let (short, others): (Vec<_>, Vec<_>) = known.partition(|(_, disk, _)| disk.is_short);
+        let (full, others): (Vec<_>, Vec<_>) =
+            known.partition(|(_, disk, _)| limit.is_reached(disk));
         let has_majority = others.len() > voters.len() / 2;
-        let obstacle = short.into_iter().find(|(.., is_paused)| !(*is_paused && has_majority));
-        obstacle.map(|(voter, disk, _)| (voter, disk))
+        let obstacles = full.into_iter().filter(|(.., is_paused)| !(*is_paused && has_majority));
+        // The refusal says whether deletions go on, so it names a voter that refuses the most.
+        let worst =
+            obstacles.min_by_key(|(_, disk, is_paused)| (*is_paused, !disk.is_below_floor()));
+        worst.map(|(voter, disk, _)| (voter, disk))
     }
 }
 
@@ -96,13 +107,13 @@ mod tests {
     const ME: NodeId = NodeId(1);
     const GROUP: Group<'static> = (GroupId(7), &[ME, NodeId(2), NodeId(3)]);
 
-    /// A disk of 1,000 bytes with a reserve of 100.
-    fn disk(free_bytes: u64) -> DiskStatus {
+    /// A disk of 1,000 MiB with a reserve of 100, and so a floor of 50.
+    fn disk(free_mib: u64) -> DiskStatus {
         DiskStatus {
-            size_bytes: 1_000,
-            free_bytes,
-            reserved_bytes: 100,
-            is_short: free_bytes < 100,
+            size_bytes: 1_000 << 20,
+            free_bytes: free_mib << 20,
+            reserved_bytes: 100 << 20,
+            is_short: free_mib < 100,
         }
     }
 
@@ -126,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_slow_down_only_for_a_tight_voter_that_has_garbage_to_free() {
+    fn writes_slow_down_only_for_a_voter_that_is_short_or_has_garbage_to_free() {
         let is_limited = |free, is_reclaiming, is_paused: bool| {
             let paused = is_paused.then_some(GROUP.0).into_iter().collect();
             let peers = [(NodeId(2), PeerDisk { disk: disk(free), paused, is_reclaiming })].into();
@@ -139,6 +150,7 @@ mod tests {
             !is_limited(399, false, false),
             "live items fill the disk, so waiting frees nothing"
         );
+        assert!(is_limited(99, false, false), "deletions must not outrun the next report");
         assert!(!is_limited(99, true, true), "a paused replica stores nothing");
     }
 
@@ -153,7 +165,8 @@ mod tests {
     #[test]
     fn data_is_refused_for_a_full_voter_unless_it_has_paused_and_a_majority_has_space() {
         let obstacle = |survey: &Survey, own, is_paused| {
-            survey.obstacle((ME, &disk(own), is_paused), GROUP).map(|(node, _)| node.0)
+            let own = disk(own);
+            survey.obstacle((ME, &own, is_paused), GROUP, Limit::Reserve).map(|(node, _)| node.0)
         };
         let mut third_is_full = survey(&[900, 50], &[]);
         assert_eq!(obstacle(&third_is_full, 900, false), Some(3), "as a node of 0.4 would");
@@ -164,6 +177,20 @@ mod tests {
         assert_eq!(obstacle(&third_is_full, 900, false), Some(3));
         assert_eq!(obstacle(&survey(&[900, 900], &[]), 50, true), None);
         assert_eq!(obstacle(&survey(&[], &[]), 900, false), None, "silent nodes may be gone");
+    }
+
+    #[test]
+    fn deletions_are_refused_for_a_voter_below_its_floor_unless_the_others_can_store_them() {
+        let obstacle = |free: &[u64], own, is_paused| {
+            let own = disk(own);
+            let me = (ME, &own, is_paused);
+            survey(free, &[]).obstacle(me, GROUP, Limit::Floor).map(|(node, _)| node.0)
+        };
+        assert_eq!(obstacle(&[50, 50], 50, false), None);
+        assert_eq!(obstacle(&[50, 49], 50, false), Some(3));
+        assert_eq!(obstacle(&[50, 50], 0, false), Some(1));
+        assert_eq!(obstacle(&[50, 50], 0, true), None);
+        assert_eq!(obstacle(&[50], 0, true), Some(1));
     }
 
     #[test]

@@ -181,7 +181,8 @@ impl Cluster {
             // Of a transaction's decision and this entry, replicas apply only the first.
             None => Box::new(()),
         };
-        local.lead()?.finalize(message, latch, deadline).await
+        let grant = self.grant_space_for_requests(message.group);
+        local.lead()?.finalize(message, latch, grant, deadline).await
     }
 
     /// Logs an empty entry in each led group that is idle and remembers old requests. Replicas

@@ -370,7 +370,7 @@ impl<'a> Work<'a> {
     async fn log(&self, removals: Removals) -> Result<(), Refusal> {
         let (writes, held) = self.hold(removals).await?;
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let entry = Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()));
+        let entry = Entry::maintenance(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()));
         self.leader.log(entry, Unconfirmed::new(()), held, deadline).await
     }
 

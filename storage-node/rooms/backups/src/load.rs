@@ -15,6 +15,7 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::load::{LoadAnswer, LoadMessage, LoadedItem};
 use stator_catalog::rows::{ContentsRow, LoadId, PartitionRow, TableStatusRow};
+use stator_core::disks::SpaceRefusal;
 use stator_core::routing::{REQUEST_TIMEOUT, RouteError};
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Unconfirmed};
@@ -312,9 +313,12 @@ impl Backups {
         if waiting > WAITING_MAX {
             return Ok(LoadAnswer { taken: false, waiting });
         }
-        self.cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         let changes = self.loaded(&led, &message.items, local.replica.next_hlc())?;
-        let entry = Entry::new(&partition, changes);
+        let grant = match self.cluster.grant_space(&table, &partition, changes.footprint()) {
+            Err(SpaceRefusal::Paced(_)) => return Ok(LoadAnswer { taken: false, waiting }),
+            granted => granted?,
+        };
+        let entry = Entry::new_write(grant, &partition, changes);
         leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;
         Ok(LoadAnswer { taken: true, waiting })
     }

@@ -23,6 +23,7 @@ use stator_group::LocalGroup;
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Unconfirmed};
 use stator_group::partition::LedPartition;
+use stator_group::space::Footprint;
 use stator_kit::task::boxed;
 use stator_table::ItemHeader;
 use stator_table::changes::backfill;
@@ -161,7 +162,6 @@ impl Encryption {
         let local = cluster.local_group(partition.group_id)?;
         let leader = local.lead()?;
         cluster.serving_key(&table)?;
-        cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         // Otherwise repeated steps would fill the outbox of an index that is stuck.
         self.await_delivery(&local, &partition, deadline).await?;
         let (keys, next) = self.next_keys(&table, &partition, &message.from, sweep)?;
@@ -202,9 +202,11 @@ impl Encryption {
         if changes.is_empty() && sweep == Sweep::Compress {
             return Ok(next);
         }
-        leader
-            .log(Entry::new(&partition, changes), Unconfirmed::new(()), latches, deadline)
-            .await?;
+        // A rewritten item takes its space twice until a compaction, even if it has shrunk.
+        let footprint = Footprint { adds_data: true, ..changes.footprint() };
+        let grant = cluster.grant_space(&table, &partition, footprint)?;
+        let entry = Entry::new_write(grant, &partition, changes);
+        leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
         if sweep == Sweep::Encrypt {
             self.metrics.swept.inc_by(keys.len() as u64);
         }

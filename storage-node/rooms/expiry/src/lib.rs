@@ -259,6 +259,7 @@ impl Expiry {
     ) -> Result<bool, Refusal> {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let local = self.cluster.local_group(partition.group_id)?;
+        self.cluster.await_pace([(&**table, partition)], deadline).await;
         let latch = local.latch(&key, deadline).await?;
         let leader = local.lead()?;
         // The scan takes long, and expiry may have been turned off meanwhile.

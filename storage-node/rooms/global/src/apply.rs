@@ -11,6 +11,7 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::global::{GlobalAnswer, GlobalAsk, Target};
 use stator_catalog::rows::PartitionRow;
+use stator_core::disks::SpaceRefusal;
 use stator_core::routing::RouteError;
 use stator_formats::FormatLevel;
 use stator_group::changes::Changes;
@@ -147,6 +148,7 @@ impl GlobalTables {
     /// Writes the winning `items` in one log entry, as the leader of their partition. The request is idempotent.
     ///
     /// Returns the indexes of the items that it has deferred, because a transaction locks them, the entry is full, or an index is behind.
+    /// It defers all while the table is ahead of the pace of its disks.
     pub(super) async fn apply_as_leader(
         &self,
         leader: &Leader,
@@ -167,8 +169,8 @@ impl GlobalTables {
         if leader.local.backlog.waiting(partition.partition_id) > INDEX_BACKLOG_MAX {
             return Ok((0..items.len()).collect());
         }
-        self.cluster.check_disk_space(&table, &partition).map_err(|error| Refusal::api(&error))?;
         let (mut changes, mut size_bytes, mut deferred) = (Changes::default(), 0, Vec::new());
+        let mut replacements = Vec::new();
         let mut written: BTreeMap<&Bytes, Held> = BTreeMap::new();
         for (at, (item, key)) in items.iter().zip(&keys).enumerate() {
             if at >= BATCH_ITEMS_MAX
@@ -187,12 +189,13 @@ impl GlobalTables {
                 }
             };
             if self.wins(item, &held) {
-                let one = match self.kept_from_expiry(&led, item, &held)? {
+                let (one, replacement) = match self.kept_from_expiry(&led, item, &held)? {
                     Some(kept) => self.replace(leader, &led, key, &kept, None, &mut held)?,
                     None => self.replace(leader, &led, key, item, Some(origin), &mut held)?,
                 };
                 size_bytes += one.size_bytes();
                 changes.extend(one);
+                replacements.push(replacement);
             }
             written.insert(key, held);
         }
@@ -201,7 +204,13 @@ impl GlobalTables {
             if written.len() + deferred.len() < items.len() {
                 changes.keep_last_write_of_each_key();
             }
-            let entry = Entry { cause: Cause::Replication, ..Entry::new(led.place(), changes) };
+            let grant = match self.cluster.grant_space(&table, &partition, changes.footprint()) {
+                Err(SpaceRefusal::Paced(_)) => return Ok((0..items.len()).collect()),
+                granted => granted?,
+            };
+            replacements.iter().for_each(|replacement| self.count(&led, replacement));
+            let entry = Entry::new_write(grant, led.place(), changes);
+            let entry = Entry { cause: Cause::Replication, ..entry };
             leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
         }
         Ok(deferred)
@@ -261,12 +270,12 @@ impl GlobalTables {
         item: &VersionedItem,
         origin: Option<Origin>,
         held: &mut Held,
-    ) -> Result<Changes, Refusal> {
+    ) -> Result<(Changes, Replacement), Refusal> {
         let new = validated(led, key, item).ok_or_else(|| {
             Refusal::api(&ApiError::validation("another Region sent a malformed item"))
         })?;
-        let (hlc, version, partition_id) =
-            (leader.local.replica.next_hlc(), Some(item.version), led.partition().partition_id);
+        let hlc = leader.local.replica.next_hlc();
+        let version = Some(item.version);
         let old = held.0.as_ref();
         let writes = led.item_writes(&DecidedChange {
             key,
@@ -278,21 +287,44 @@ impl GlobalTables {
             tombstone: held.1,
             origin: version,
         })?;
-        if origin == Some(Origin::Log) {
-            let units = write_units(
-                led.table.item_rules().metered_stored_bytes(old),
-                led.table.item_rules().metered_bytes(new.as_ref()),
-            );
-            self.throughput.count_replicated_write(&led.table, units, &writes.index_units);
-            let all_units = (units, writes.index_units.as_slice());
-            self.throughput.hot_keys.count_write(&led.table, key, (old, new.as_ref()), all_units);
-        }
-        self.throughput.traffic.wrote(partition_id, key, writes.changes.size_bytes());
         let stored =
             writes.changes.value_of(key).map(|value| led.key.open_item(key, value)).transpose()?;
-        *held = (stored, version.filter(|_| new.is_none()));
-        Ok(writes.changes)
+        let (old, _) = std::mem::replace(held, (stored, version.filter(|_| new.is_none())));
+        let replacement = Replacement {
+            key: key.clone(),
+            old,
+            new,
+            index_units: writes.index_units,
+            size_bytes: writes.changes.size_bytes(),
+            is_billed: origin == Some(Origin::Log),
+        };
+        Ok((writes.changes, replacement))
     }
+
+    /// Counts the traffic and the units of a write. A refused batch comes again, so it must not.
+    fn count(&self, led: &LedPartition, replacement: &Replacement) {
+        let Replacement { key, old, new, index_units, size_bytes, is_billed } = replacement;
+        if *is_billed {
+            let units = write_units(
+                led.table.item_rules().metered_stored_bytes(old.as_ref()),
+                led.table.item_rules().metered_bytes(new.as_ref()),
+            );
+            self.throughput.count_replicated_write(&led.table, units, index_units);
+            let images = (old.as_ref(), new.as_ref());
+            self.throughput.hot_keys.count_write(&led.table, key, images, (units, index_units));
+        }
+        self.throughput.traffic.wrote(led.partition().partition_id, key, *size_bytes);
+    }
+}
+
+/// A write of another Region, as it is counted once its batch has the disk space.
+struct Replacement {
+    key: Bytes,
+    old: Option<StoredItem>,
+    new: Option<Item>,
+    index_units: Vec<stator_table::IndexUnits>,
+    size_bytes: usize,
+    is_billed: bool,
 }
 
 /// Checks a fetched item, and decodes its attributes. Returns `Some(None)` for a deletion.

@@ -180,7 +180,7 @@ impl GlobalTables {
         if !removals.is_empty() {
             leader
                 .log(
-                    Entry::new(&partition, checked.migrated(&removals)),
+                    Entry::maintenance(&partition, checked.migrated(&removals)),
                     Unconfirmed::new(()),
                     latches,
                     deadline,

@@ -100,12 +100,8 @@ impl Indexes {
             Some(BackfillRow::Carried { epoch, log_index }) => {
                 Ok(BackfillProgress { done: step.is_delivered(epoch, log_index)?, items: 0 })
             }
-            // The outbox or a disk is full.
-            _ if local.backlog.waiting(partition.partition_id) > WAITING_MAX
-                || self.cluster.check_disk_space(&table, &partition).is_err() =>
-            {
-                Ok(NOTHING_YET)
-            }
+            // The outbox is full.
+            _ if local.backlog.waiting(partition.partition_id) > WAITING_MAX => Ok(NOTHING_YET),
             row => step.carry(row, deadline).await,
         }
     }
@@ -201,8 +197,11 @@ impl Step<'_> {
         };
         let value = Some(next.encode());
         let cursor = EngineWrite { keyspace: Keyspace::System, key: self.key(), value };
-        let entry =
-            Entry::new(self.partition, led.sealed(Changes::of_rows(vec![cursor], appends))?);
+        let changes = led.sealed(Changes::of_rows(vec![cursor], appends))?;
+        let Ok(grant) = cluster.grant_space(self.table, self.partition, changes.footprint()) else {
+            return Ok(NOTHING_YET);
+        };
+        let entry = Entry::new_write(grant, self.partition, changes);
         self.leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
         Ok(BackfillProgress { done: false, items: u32::try_from(keys.len()).unwrap_or(u32::MAX) })
     }

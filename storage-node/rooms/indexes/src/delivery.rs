@@ -111,7 +111,7 @@ impl Indexes {
         }
         let mut changes = checked.index_entries(storage_id, entries);
         changes.add_row(delivery_mark(partition.partition_id, source, last));
-        let entry = Entry::new(&partition, changes);
+        let entry = Entry::maintenance(&partition, changes);
         leader.log(entry, Unconfirmed::new(()), latch, deadline).await
     }
 }

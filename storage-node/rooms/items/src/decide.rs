@@ -13,6 +13,7 @@ use stator_catalog::message::transactions::Attempt;
 use stator_group::leader::{Entry, Unconfirmed};
 use stator_group::locks::gives_way;
 use stator_group::partition::{DecidedChange, ItemWrites, LedPartition};
+use stator_group::space::{Footprint, SpaceGrant};
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::value::item_size_bytes;
@@ -64,8 +65,8 @@ pub trait Knowledge {
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Reads the item as it is stored. `None` if there is none.
     fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
-    /// Whether the disks have space for more data.
-    fn check_space(&self, led: &LedPartition) -> Result<(), ApiError>;
+    /// Whether any disk may refuse or delay a write.
+    fn is_space_limited(&self) -> bool;
     /// Returns the version of the item's deletion in a global table. `None` if `item` exists, or if there is no tombstone.
     fn tombstone(
         &self,
@@ -81,6 +82,8 @@ pub trait Knowledge {
         units: &[IndexUnits],
         images: Images<'_>,
     ) -> Result<(), ApiError>;
+    /// Asks the disks for the space that the write takes.
+    fn space(&self, led: &LedPartition, footprint: Footprint) -> Result<SpaceGrant, ApiError>;
 }
 
 /// The decision about a write.
@@ -107,6 +110,8 @@ pub struct Allowed<'a> {
     pub mutation: Mutation<'a>,
     /// What to log. `None` if nothing changes, and for a transaction.
     pub entry: Option<Entry>,
+    /// The disk space that the write takes. A transaction asks for that of all its actions at once.
+    pub footprint: Footprint,
     /// Write units of the table.
     pub units: f64,
     /// Write units of each index that changes.
@@ -137,7 +142,7 @@ pub enum Why {
     Item,
     /// The update sets a value that no item may have, or the table's key is inaccessible. It refuses a transaction as a whole.
     Invalid,
-    /// A disk is short of space. It refuses a transaction as a whole.
+    /// A disk has no space for the write, or the table writes faster than a disk frees space.
     NoRoom,
 }
 
@@ -215,16 +220,14 @@ fn allow<'a>(
 ) -> Result<Verdict<'a>, Refusal> {
     let Evaluated { mutation, change, attributes, units } = evaluated;
     let mutation = if asker.only_checks() { Mutation::Nothing } else { mutation };
-    if adds_data(old.as_ref(), &mutation)
-        && let Err(error) = leader.check_space(&led)
-    {
-        return refuse(Why::NoRoom, error);
-    }
     let hlc = if mutation == Mutation::Nothing { Hlc::ZERO } else { leader.next_hlc() };
     let ItemWrites { changes, index_units } = match &mutation {
         Mutation::Nothing => ItemWrites::default(),
-        // A transaction only needs to know what its indexes cost.
-        _ if asker.is_transaction() && !led.item_readers().have_indexes() => {
+        // A transaction only needs to know what its indexes cost, and what a tight disk must store.
+        _ if asker.is_transaction()
+            && !led.item_readers().have_indexes()
+            && !leader.is_space_limited() =>
+        {
             led.check_timestamp(old.as_ref(), hlc)?;
             ItemWrites::default()
         }
@@ -246,16 +249,27 @@ fn allow<'a>(
         return refuse(Why::Throttled, error);
     }
     let (units, index_units) = if asker.pays() { (units, index_units) } else { (0.0, Vec::new()) };
+    let attributes = attributes.as_ref().map(attributes_to_bytes);
+    let locked = mutation.item().filter(|_| asker.is_transaction());
+    let footprint = changes
+        .footprint()
+        .with_transient(attributes.as_ref().map_or(0, Bytes::len))
+        .with_transient(locked.map_or(0, item_size_bytes));
     let is_logged = mutation != Mutation::Nothing && !asker.is_transaction();
-    let entry = is_logged.then(|| Entry {
+    let grant = match is_logged.then(|| leader.space(&led, footprint)).transpose() {
+        Ok(grant) => grant,
+        Err(error) => return refuse(Why::NoRoom, error),
+    };
+    let entry = grant.map(|grant| Entry {
         hlc: Some(hlc),
         previous_hlc: old.as_ref().map(|stored| stored.hlc),
         change,
         cause: asker.cause(),
-        ..Entry::new(led.place(), changes)
+        ..Entry::new_write(grant, led.place(), changes)
     });
-    let attributes = Unconfirmed::new(attributes.as_ref().map(attributes_to_bytes));
-    Ok(Verdict::Allowed(Allowed { led, old, mutation, entry, units, index_units, attributes }))
+    let attributes = Unconfirmed::new(attributes);
+    let allowed = Allowed { led, old, mutation, entry, footprint, units, index_units, attributes };
+    Ok(Verdict::Allowed(allowed))
 }
 
 impl Asker<'_> {
@@ -313,13 +327,6 @@ fn refuse_by_item<'a>(error: ApiError, size: usize) -> Verdict<'a> {
 
     let units = if is_condition { write_units(size, 0) } else { 0.0 };
     Verdict::Refused(Refused { why: Why::Item, error: Unconfirmed::new(error), units })
-}
-
-/// Whether a write needs space on the disk. An item that stays as large needs some, too, until a compaction removes the old
-/// one.
-fn adds_data(old: Option<&StoredItem>, mutation: &Mutation<'_>) -> bool {
-    let old_size = old.map_or(0, |old| old.size_bytes);
-    mutation.item().is_some_and(|new| item_size_bytes(new) >= old_size)
 }
 
 #[cfg(test)]

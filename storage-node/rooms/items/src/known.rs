@@ -12,6 +12,7 @@ use stator_engine::EngineError;
 use stator_group::leader::Leader;
 use stator_group::leader::round::Round;
 use stator_group::partition::{Checked, ItemRows, LedPartition};
+use stator_group::space::{Footprint, SpaceGrant};
 use stator_model::error::{ApiError, Usage};
 use stator_table::version::Version;
 use stator_table::{IndexUnits, StoredItem};
@@ -102,8 +103,8 @@ impl Knowledge for Known<'_> {
         led.item(self, self.key)
     }
 
-    fn check_space(&self, led: &LedPartition) -> Result<(), ApiError> {
-        self.items.cluster.check_disk_space(&led.table, led.partition())
+    fn is_space_limited(&self) -> bool {
+        self.items.cluster.disks.is_limiting()
     }
 
     fn tombstone(
@@ -133,5 +134,11 @@ impl Knowledge for Known<'_> {
                 throughput.hot_keys.count_entries(&led.table, &arm.name, images, Access::Throttled);
             })
         })
+    }
+
+    fn space(&self, led: &LedPartition, footprint: Footprint) -> Result<SpaceGrant, ApiError> {
+        let cluster = &self.items.cluster;
+        let granted = cluster.grant_space(&led.table, led.partition(), footprint);
+        granted.map_err(|refusal| cluster.space_error(refusal))
     }
 }

@@ -27,7 +27,6 @@
 pub mod collections;
 pub mod decide;
 mod known;
-mod pace;
 pub mod page;
 mod read;
 pub mod write;

@@ -176,6 +176,7 @@ impl Items {
         deadline: Instant,
     ) -> Result<Written, Refusal> {
         let local = self.cluster.local_group(write.partition.group_id)?;
+        self.cluster.await_pace([(&**write.table, write.partition)], deadline).await;
         self.await_collection(write.table, write.partition, &write.key, deadline).await?;
         let latch = match local.latches.try_lock(&write.key) {
             Some(latch) => latch,
@@ -217,7 +218,7 @@ impl Items {
         };
         let known = self.known(leader, table, partition, key)?.after(round);
         let verdict = decide(Asker::Client, operation, key, &known)?;
-        let Allowed { led, old, mutation, entry, units, index_units, attributes } =
+        let Allowed { led, old, mutation, entry, units, index_units, attributes, .. } =
             match self.within_collection_limit(leader, verdict, round)? {
                 Verdict::Allowed(_) if was_refused => return Err(Refusal::api(&refused_before())),
                 Verdict::Allowed(allowed) => allowed,

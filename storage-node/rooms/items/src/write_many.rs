@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::Items;
 use super::write::ItemWrite;
-use super::write_router::{Acknowledged, RoutedWrite};
+use super::write_router::{Acknowledged, RoutedWrite, acknowledge};
 
 /// The most bytes of items in one message. Larger items gain nothing from sharing one, and would hold up a slow link.
 const MESSAGE_SIZE_BYTES_MAX: usize = 64 << 10;
@@ -47,9 +47,6 @@ impl Items {
         writes: &[&ItemWrite],
         deadline: Instant,
     ) -> Vec<Result<Acknowledged, WriteError>> {
-        if let Err(error) = self.await_disks(writes.iter().copied(), deadline).await {
-            return writes.iter().map(|_| Err(WriteError::Final(error.clone()))).collect();
-        }
         let may_share = self.cluster.format_level() >= FormatLevel::SHARED_ENTRIES;
         let (mut by_node, mut alone) = (BTreeMap::<NodeId, Together<'_>>::new(), Vec::new());
         for (place, write) in writes.iter().copied().enumerate() {
@@ -76,11 +73,9 @@ impl Items {
             .into_iter()
             .map(async |(place, write)| (place, self.write_for(call, write, deadline).await));
         let (shared, mut results) = join(shared, join_all(alone)).await;
-        for (place, result) in shared.into_iter().flatten() {
-            let write = writes.get(place).expect("each result has the place of a write");
-            results
-                .push((place, result.and_then(|written| self.acknowledge(call, write, written))));
-        }
+        let acknowledged =
+            |(place, result): Placed| (place, result.and_then(|it| acknowledge(call, it)));
+        results.extend(shared.into_iter().flatten().map(acknowledged));
         results.sort_unstable_by_key(|(place, _)| *place);
         results.into_iter().map(|(_, result)| result).collect()
     }

@@ -70,11 +70,10 @@ impl Items {
         write: &ItemWrite,
         deadline: Instant,
     ) -> Result<Acknowledged, WriteError> {
-        self.await_disks([write], deadline).await.map_err(WriteError::Final)?;
         let mut routed = self.routed(call, write).map_err(WriteError::Final)?;
         let earlier = EarlierAttempts::of(call);
         let written = self.cluster.write_finally(&mut routed, earlier, deadline).await?;
-        self.acknowledge(call, write, written)
+        acknowledge(call, written)
     }
 
     /// Gives a write its request id, and finds its partition.
@@ -94,23 +93,20 @@ impl Items {
         };
         Ok(RoutedWrite { items: self, write, table, partition, request_id })
     }
+}
 
-    /// Turns a final answer into the caller's, and charges the disks for the write.
-    pub(super) fn acknowledge(
-        &self,
-        call: Option<NamedCall>,
-        write: &ItemWrite,
-        written: Written,
-    ) -> Result<Acknowledged, WriteError> {
-        let is_repeated = matches!(written, Written::Repeated(_) | Written::Unspecified(_));
-        let outcome = match written.into_outcome() {
-            Ok(outcome) => outcome,
-            Err(_) if call.is_some_and(|call| !call.needs_values) => WriteOutcome::default(),
-            Err(_) => return Err(WriteError::Unknown(ApiError::internal(VALUES_GONE))),
-        };
-        self.charge_disks(write, outcome.units);
-        Ok(Acknowledged { outcome, is_repeated })
-    }
+/// Turns a final answer into the caller's.
+pub(super) fn acknowledge(
+    call: Option<NamedCall>,
+    written: Written,
+) -> Result<Acknowledged, WriteError> {
+    let is_repeated = matches!(written, Written::Repeated(_) | Written::Unspecified(_));
+    let outcome = match written.into_outcome() {
+        Ok(outcome) => outcome,
+        Err(_) if call.is_some_and(|call| !call.needs_values) => WriteOutcome::default(),
+        Err(_) => return Err(WriteError::Unknown(ApiError::internal(VALUES_GONE))),
+    };
+    Ok(Acknowledged { outcome, is_repeated })
 }
 
 impl RoutedWrite<'_> {

@@ -91,7 +91,9 @@ impl Reshaper {
         changes.tally_is_exact(id);
         let latch = leader.local.latch(&key, soon()).await?;
         leader.admit(partition)?;
-        leader.log(Entry::new(partition, changes), Unconfirmed::new(()), latch, soon()).await
+        leader
+            .log(Entry::maintenance(partition, changes), Unconfirmed::new(()), latch, soon())
+            .await
     }
 
     /// Whether a partition is too large, and its last scan is too old to tell where it splits.

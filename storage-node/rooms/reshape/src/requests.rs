@@ -59,7 +59,8 @@ impl Reshaper {
         let (_, stage, _latch) = self.latched_target(leader, &reshape, deadline).await?;
         // A target that serves has all requests. Its own writes must not meet a late batch.
         if matches!(stage, None | Some(Stage::Filling { .. })) {
-            leader.remember(requests, deadline).await?;
+            let grant = self.cluster.grant_space_for_requests(leader.local.replica.id())?;
+            leader.remember(requests, grant, deadline).await?;
         }
         Ok(ReshapeAnswer::Done)
     }

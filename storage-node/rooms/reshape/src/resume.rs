@@ -88,7 +88,9 @@ impl Reshaper {
             }
             Some(_) => return Err(Refusal::StaleRoute),
         }
-        leader.log(Entry::new(target, changes), Unconfirmed::new(()), latch, deadline).await?;
+        leader
+            .log(Entry::maintenance(target, changes), Unconfirmed::new(()), latch, deadline)
+            .await?;
         Ok(ReshapeAnswer::Done)
     }
 

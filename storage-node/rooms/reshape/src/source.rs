@@ -107,10 +107,9 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         let until = Instant::now() + MIGRATE_FOR;
         loop {
-            let room = self
-                .cluster
-                .check_disk_space_in(&self.cluster.catalog.current(), [target.group_id]);
-            if migration.unsent.has_overflowed() || room.is_err() {
+            let has_space =
+                self.cluster.takes_data(&self.cluster.catalog.current(), target.group_id);
+            if migration.unsent.has_overflowed() || !has_space {
                 return Ok(ReshapeAnswer::Lost);
             }
             let (started, was_scanning) = (Instant::now(), migration.unsent.left().is_none());
@@ -217,7 +216,7 @@ impl Reshaper {
                 changes.add_row(delivery_mark(successor.partition_id, *source, *position));
             }
         }
-        let entry = Entry { hlc: Some(hlc), ..Entry::new(LogTarget::GROUP, changes) };
+        let entry = Entry { hlc: Some(hlc), ..Entry::maintenance(LogTarget::GROUP, changes) };
         leader.log(entry, Unconfirmed::new(()), (fence, turn), deadline).await?;
         // The turn is free when this leader refuses reads of the sources. Before that no successor may take a write.
         self::turn(leader, deadline).await?.take_if(|migration| migration.reshape == name.id);

@@ -128,8 +128,7 @@ impl Reshaper {
         let reshapes = {
             let memory = memory.lock();
             let is_open = |group: &GroupId| {
-                memory.answering.contains(group)
-                    && self.cluster.check_disk_space_in(&state, [*group]).is_ok()
+                memory.answering.contains(group) && self.cluster.takes_data(&state, *group)
             };
             let seen = Seen {
                 limits: self.limits,

@@ -41,7 +41,10 @@ impl Reshaper {
         for (source, position) in &batch.marks {
             changes.add_row(delivery_mark(target.partition_id, *source, *position));
         }
-        leader.log(Entry::new(target, changes), Unconfirmed::new(()), latch, deadline).await?;
+        let footprint = changes.footprint();
+        let grant = self.cluster.grant_space_in(&reshape.table, target.group_id, footprint)?;
+        let entry = Entry::new_write(grant, target, changes);
+        leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;
         Ok(ReshapeAnswer::Done)
     }
 
@@ -64,7 +67,7 @@ impl Reshaper {
         }
         // The entry gets a later timestamp, and so do all changes of the items, whoever leads.
         leader.local.replica.observe_hlc(ended);
-        let entry = Entry::new(target, reshape.staged(target, Stage::Serving, ended));
+        let entry = Entry::maintenance(target, reshape.staged(target, Stage::Serving, ended));
         leader.log(entry, Unconfirmed::new(()), (leader.fence([target]), latch), deadline).await?;
         // The latch is free when the leader knows the new stage.
         self.latched_target(leader, &reshape, deadline).await?;

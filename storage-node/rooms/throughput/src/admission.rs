@@ -259,7 +259,7 @@ impl Admitted<'_> {
             // Waiters hold other locks. So many of them keep each other from committing, unless the lane limits them.
             is_convoy = self.watch.node.transactions.load(Ordering::Relaxed) >= CONVOY_MIN;
         }
-        if result.is_err() && self.watch.stage == Stage::Compaction {
+        if result.as_ref().is_err_and(is_throttled_for_disks) {
             // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
             self.watch.times.add(Stage::Compaction, SLOW);
             self.watch.end = Err(Refusal::Overloaded);
@@ -303,6 +303,12 @@ impl<'a> Watch<'a> {
         let now = Instant::now();
         let stage = match self.stage {
             Stage::Admission | Stage::Replica if self.has_hot_key => Stage::HotItem,
+            // The leader delays the write, and does not tell the router why.
+            Stage::Replica | Stage::OtherNode
+                if self.kind.usage() == Usage::Write && self.node.cluster.disks.is_pacing() =>
+            {
+                Stage::Compaction
+            }
             stage => stage,
         };
         self.times.add(stage, (now - self.stage_began).saturating_sub(busy));
@@ -343,6 +349,10 @@ impl Drop for Watch<'_> {
             );
         }
     }
+}
+
+fn is_throttled_for_disks(error: &ApiError) -> bool {
+    error.throttling_reasons.iter().any(|it| it.reason == stator_core::disks::THROTTLING_REASON)
 }
 
 fn outcome_of(error: &ApiError) -> Outcome {

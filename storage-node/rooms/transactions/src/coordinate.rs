@@ -142,8 +142,8 @@ impl Transactions {
         assert_eq!(asked.len(), groups.len(), "a transaction commits only with all its locks");
         let hlc = commit_hlc(locked.into_iter(), local.replica.next_hlc());
         let record = self.record_row(message, attempt, hlc, &groups, charges);
-        let changes = Changes::default();
-        match self.log_record(message, &leader, registration, &record, changes, ()).await {
+        let entry = Entry::maintenance(LogTarget::GROUP, Changes::default());
+        match self.log_record(message, &leader, registration, &record, entry, ()).await {
             Ok(()) => {}
             // Whoever asks next sees whether it was decided.
             Err(Refusal::Unknown) => return Err(Refusal::Unknown),
@@ -186,8 +186,8 @@ impl Transactions {
         let ready = self.ready_actions(&message.actions, deadline).await?;
         let (keys, until) = (keys_of(&ready), Instant::now() + WAIT_MAX);
         let latches = leader.latch_unlocked(&keys, attempt, until, deadline).await?;
-        let decided = match self.decide_actions(leader, attempt, &ready)? {
-            Ok(decided) => decided,
+        let (decided, grant) = match self.decide_actions(leader, attempt, &ready)? {
+            Ok(granted) => granted,
             Err(denial) => {
                 drop(latches);
                 let error = match leader.confirm(denial, deadline).await? {
@@ -212,7 +212,8 @@ impl Transactions {
         let charges: Vec<Charge> = decided.iter().map(|one| one.charge.clone()).collect();
         let record = self.record_row(message, attempt, hlc, groups, charges);
         let guard = local.lock_guard(items_of(&decided), latches);
-        self.log_record(message, leader, registration, &record, changes, guard).await?;
+        let entry = Entry::new_write(grant, LogTarget::GROUP, changes);
+        self.log_record(message, leader, registration, &record, entry, guard).await?;
         Ok(Some(TransactWritten { replayed: false, charges: record.charges }))
     }
 
@@ -244,19 +245,16 @@ impl Transactions {
         leader: &Leader,
         registration: &Arc<Registration>,
         record: &RecordRow,
-        mut changes: Changes,
+        mut entry: Entry,
         guard: G,
     ) -> Result<(), Refusal> {
         let replica = &leader.local.replica;
         replica.observe_hlc(Hlc(record.hlc));
         for write in record_writes(replica.id(), record) {
-            changes.add_row(write);
+            entry.changes.add_row(write);
         }
-        let entry = Entry {
-            request_id: Some(message.call_id()),
-            hlc: Some(Hlc(record.hlc)),
-            ..Entry::new(LogTarget::GROUP, changes)
-        };
+        entry.request_id = Some(message.call_id());
+        entry.hlc = Some(Hlc(record.hlc));
         // The attempt counts as running until the log has settled it.
         let held = (guard, Arc::clone(registration));
         let deadline = Instant::now() + DECIDE_WITHIN;

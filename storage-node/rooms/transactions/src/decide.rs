@@ -12,6 +12,7 @@ use stator_group::changes::Changes;
 use stator_group::collections::Growth;
 use stator_group::leader::{Leader, Unconfirmed};
 use stator_group::partition::{DecidedChange, LedPartition};
+use stator_group::space::{Footprint, SpaceGrant};
 use stator_group::state::deletion_mark_of;
 use stator_group::transaction_rows::LockedChange;
 use stator_items::decide::{Asker, Refused, Verdict, Why, decide};
@@ -47,7 +48,12 @@ pub(super) struct Decided {
     pub(super) charge: Charge,
     /// Only if the table's item collections are limited.
     pub(super) growth: Option<Growth>,
+    /// The disk space of the lock and of the change.
+    pub(super) footprint: Footprint,
 }
+
+/// The actions of a group, and the grant of disk space for all of them.
+type Granted = (Vec<Decided>, SpaceGrant);
 
 /// Why the actions of a group may not happen.
 #[derive(Debug)]
@@ -78,6 +84,8 @@ impl Transactions {
             self.items.await_collection(&table, &partition, &key, deadline).await?;
             ready.push(ReadyAction { key, table, partition, operation, check_only: *check_only });
         }
+        let writes = Vec::from_iter(ready.iter().map(|it| (&*it.table, &it.partition)));
+        self.cluster.await_pace(writes, deadline).await;
         Ok(ready)
     }
 
@@ -87,7 +95,7 @@ impl Transactions {
         leader: &Leader,
         attempt: Attempt,
         actions: &[ReadyAction],
-    ) -> Result<Result<Vec<Decided>, Unconfirmed<Denial>>, Refusal> {
+    ) -> Result<Result<Granted, Unconfirmed<Denial>>, Refusal> {
         let mut decided = Vec::with_capacity(actions.len());
         let mut reasons = Unconfirmed::new(Vec::with_capacity(actions.len()));
         for action in actions {
@@ -96,7 +104,7 @@ impl Transactions {
                     decided.push(one);
                     Unconfirmed::new(CancellationReason::none())
                 }
-                Err(Refused { why: Why::Invalid | Why::NoRoom, error, .. }) => {
+                Err(Refused { why: Why::Invalid, error, .. }) => {
                     return Ok(Err(error.map(Denial::Refused)));
                 }
                 Err(refused) => refused.error.map(CancellationReason::of),
@@ -109,7 +117,18 @@ impl Transactions {
         if decided.len() < actions.len() {
             return Ok(Err(reasons.map(Denial::Cancelled)));
         }
-        Ok(self.check_collections(leader, &decided)?.map_or(Ok(decided), Err))
+        if let Some(denial) = self.check_collections(leader, &decided)? {
+            return Ok(Err(denial));
+        }
+        Ok(self.grant_space(&decided).map(|grant| (decided, grant)))
+    }
+
+    /// Asks for the disk space of all actions. A commit cannot be refused, so this includes it.
+    fn grant_space(&self, decided: &[Decided]) -> Result<SpaceGrant, Unconfirmed<Denial>> {
+        let writes = decided.iter().map(|it| (&it.led.table, it.led.partition(), it.footprint));
+        let granted = self.cluster.grant_space_to_all(writes);
+        granted
+            .map_err(|refusal| Unconfirmed::new(Denial::Refused(self.cluster.space_error(refusal))))
     }
 
     /// Checks the limits of item collections. The actions count together, so a transaction may replace items of a full collection.
@@ -184,6 +203,7 @@ impl Transactions {
             },
             charge: Charge { size_bytes, index_units },
             growth,
+            footprint: allowed.footprint,
         }))
     }
 

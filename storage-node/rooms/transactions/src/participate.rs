@@ -49,8 +49,8 @@ impl Transactions {
         if let Some(first) = leader.repeated(request_id)? {
             return Ok(first);
         }
-        let decided = match self.decide_actions(&leader, message.attempt, &ready)? {
-            Ok(decided) => decided,
+        let (decided, grant) = match self.decide_actions(&leader, message.attempt, &ready)? {
+            Ok(granted) => granted,
             Err(denial) => {
                 drop(latches);
                 return match leader.confirm(denial, deadline).await? {
@@ -71,12 +71,15 @@ impl Transactions {
         let mut chunks = lock_chunks(&decided, message, hlc);
         let last = chunks.pop().unwrap_or_default();
         for chunk in chunks {
-            let entry = Entry { hlc: Some(hlc), ..Entry::new(place, chunk) };
+            let entry = Entry { hlc: Some(hlc), ..Entry::new_write(grant, place, chunk) };
             leader.log(entry, Unconfirmed::new(()), Arc::clone(&guard), deadline).await?;
         }
         // The last command is the one that is remembered, because only then everything is locked.
-        let entry =
-            Entry { request_id: Some(request_id), hlc: Some(hlc), ..Entry::new(place, last) };
+        let entry = Entry {
+            request_id: Some(request_id),
+            hlc: Some(hlc),
+            ..Entry::new_write(grant, place, last)
+        };
         leader.log(entry, Unconfirmed::new(prepared), guard, deadline).await
     }
 
@@ -161,7 +164,7 @@ impl Transactions {
             // The items have the commit's timestamp. The entry has a new one, because a participant may carry out a decision
             // long after it was taken, and the log's times must not run back by more than a minute
             // (`storage-node/replication/src/state/remembered.rs`).
-            let entry = Entry::new(place, chunk);
+            let entry = Entry::maintenance(place, chunk);
             leader.log(entry, Unconfirmed::new(()), Arc::clone(&guard), deadline).await?;
         }
         Ok(())
@@ -202,6 +205,7 @@ impl Transactions {
             led,
             charge: Default::default(),
             growth: None,
+            footprint: Default::default(),
         }))
     }
 

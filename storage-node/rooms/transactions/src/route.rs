@@ -16,7 +16,6 @@ use stator_core::routing::finality::{ClientWrite, EarlierAttempts, NamedCall};
 use stator_core::routing::{RouteError, Routed};
 use stator_items::write_message::to_message;
 use stator_kit::task::boxed;
-use stator_model::capacity::write_units;
 use stator_model::error::ApiError;
 use stator_replication::{GroupId, RequestId};
 use stator_table::keys::StorageId;
@@ -50,8 +49,6 @@ impl Transactions {
         request: &TransactWrite,
         deadline: Instant,
     ) -> Result<TransactWritten, ApiError> {
-        let writes = || request.actions.iter().map(|action| &action.write);
-        self.items.await_disks(writes(), deadline).await?;
         let request_id = self.cluster.request_id();
         let named = call.map(|call| call.request_id(b"transaction"));
         let token = match &request.token {
@@ -62,7 +59,7 @@ impl Transactions {
         let mut transaction = ClientTransaction {
             transactions: self,
             request,
-            tables: writes().map(|write| Arc::clone(&write.table)).collect(),
+            tables: request.actions.iter().map(|action| Arc::clone(&action.write.table)).collect(),
             request_id,
             call_id: named.unwrap_or(request_id),
             record,
@@ -70,11 +67,7 @@ impl Transactions {
             coordinator: token.and_then(|_| self.group_of_token(record)),
         };
         let earlier = EarlierAttempts::of(call);
-        let written = self.cluster.write_finally(&mut transaction, earlier, deadline).await?;
-        for (write, charge) in writes().zip(&written.charges) {
-            self.items.charge_disks(write, write_units(charge.size_bytes as usize, 0));
-        }
-        Ok(written)
+        Ok(self.cluster.write_finally(&mut transaction, earlier, deadline).await?)
     }
 
     /// The group that coordinates transactions with a token. It does not depend on their items, so a repeated request finds

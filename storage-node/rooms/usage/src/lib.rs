@@ -229,7 +229,7 @@ impl UsageMeter {
             // The applied state says so. That was committed, whoever leads now.
             return Ok(());
         }
-        let entry = Entry::new(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()));
+        let entry = Entry::maintenance(LogTarget::GROUP, Changes::of_rows(writes, Vec::new()));
         leader.log(entry, Unconfirmed::new(()), latch, deadline).await
     }
 

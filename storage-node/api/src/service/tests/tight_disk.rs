@@ -53,7 +53,7 @@ fn a_tight_disk_throttles_the_table_that_writes_much_and_says_why() {
         let clients = join_all(tables.map(|(table, size_bytes)| put(node, table, size_bytes)));
         let errors = tokio::select! {
             biased;
-            () = report_tight_peers(node) => unreachable!(),
+            _ = join_all(nodes.nodes.iter().map(|node| report_tight_peers(node))) => unreachable!(),
             errors = clients => errors,
         };
         assert!(errors[0].len() > 3 && errors[1].is_empty(), "{errors:?}");

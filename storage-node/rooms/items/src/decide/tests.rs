@@ -78,8 +78,12 @@ impl Knowledge for Leader {
         Ok(self.item.as_ref().map(stored))
     }
 
-    fn check_space(&self, _: &LedPartition) -> Result<(), ApiError> {
-        self.ask("space")
+    fn is_space_limited(&self) -> bool {
+        true
+    }
+
+    fn space(&self, _: &LedPartition, _: Footprint) -> Result<SpaceGrant, ApiError> {
+        self.ask("space").map(|()| SpaceGrant::unchecked())
     }
 
     fn tombstone(
@@ -179,7 +183,7 @@ fn check(
 
 #[test]
 fn a_write_is_refused_at_the_first_obstacle() {
-    let all = ["lock", "capacity", "backlog", "item", "space", "index"];
+    let all = ["lock", "capacity", "backlog", "item", "index", "space"];
     let throttled = "Throttled: ThrottlingException, 0 units";
     let other = Attempt { record: 9, ..ATTEMPT };
     let conflict = "Locked: TransactionConflictException, 0 units";
@@ -187,8 +191,8 @@ fn a_write_is_refused_at_the_first_obstacle() {
     check(Asker::Client, &put(), Leader::refusing("capacity"), &all[..2], throttled);
     check(Asker::Client, &put(), Leader::refusing("backlog"), &all[..3], throttled);
     let disk_space_error = "NoRoom: ThrottlingException, 0 units";
-    check(Asker::Client, &put(), Leader::refusing("space"), &all[..5], disk_space_error);
-    check(Asker::Client, &put(), Leader::refusing("index"), &all, throttled);
+    check(Asker::Client, &put(), Leader::refusing("space"), &all, disk_space_error);
+    check(Asker::Client, &put(), Leader::refusing("index"), &all[..5], throttled);
     check(Asker::Client, &put(), Leader::with(None), &all, "log Insert by Client, 1 + 1 units");
 }
 
@@ -210,15 +214,41 @@ fn a_write_that_changes_nothing_is_answered_and_paid() {
 }
 
 #[test]
-fn a_deletion_needs_no_space() {
-    let asked = ["lock", "capacity", "backlog", "item", "index"];
+fn a_deletion_asks_for_space_too() {
+    let asked = ["lock", "capacity", "backlog", "item", "index", "space"];
     let removed = "log Remove by Client, 1 + 1 units";
     check(Asker::Client, &delete(), Leader::with(Some(indexed())), &asked, removed);
+    let full = || Leader { refuses: "space", ..Leader::with(Some(expired())) };
+    let refused = "NoRoom: ThrottlingException, 0 units";
+    check(Asker::Client, &delete(), full(), &asked, refused);
+    check(EXPIRY, &delete(), full(), &["lock", "backlog", "item", "space"], refused);
+}
+
+#[test]
+fn the_footprint_has_all_that_a_write_appends() {
+    // In thousands of bytes. The index projects the whole item.
+    let footprint = |asker, operation: WriteOperation| {
+        let old = item(&[("pk", "a"), ("x", &"x".repeat(30_000))]);
+        let key = Bytes::from_static(b"key");
+        let verdict = decide(asker, &operation, &key, &Leader::with(Some(old))).unwrap();
+        let Verdict::Allowed(Allowed { footprint, .. }) = verdict else { panic!("refused") };
+        (footprint.appended_bytes / 1_000, footprint.adds_data)
+    };
+    let text = "x".repeat(20_000);
+    let smaller = || operation(WriteAction::Put(item(&[("pk", "a"), ("x", &text)])), None);
+    let smaller_and_indexed = item(&[("pk", "a"), ("x", &text), ("g", "1")]);
+    let smaller_and_indexed = operation(WriteAction::Put(smaller_and_indexed), None);
+    let returning = WriteOperation { return_values: ReturnValues::AllOld, ..delete() };
+    assert_eq!(footprint(Asker::Client, smaller()), (20, false));
+    assert_eq!(footprint(Asker::Client, smaller_and_indexed), (40, true));
+    assert_eq!(footprint(Asker::Client, delete()), (0, false));
+    assert_eq!(footprint(Asker::Client, returning), (30, false));
+    assert_eq!(footprint(ACTION, smaller()), (40, false), "the lock has the item too");
 }
 
 #[test]
 fn an_action_of_a_transaction_locks_and_logs_nothing_yet() {
-    let all = ["lock", "capacity", "backlog", "item", "space", "index"];
+    let all = ["lock", "capacity", "backlog", "item", "index"];
     check(ACTION, &put(), Leader::with(None), &all, "lock, 1 + 1 units");
     let older = Attempt { term: 1, ..ATTEMPT };
     check(ACTION, &put(), Leader::locked_by(older), &all, "lock, 1 + 1 units");
@@ -246,7 +276,8 @@ fn an_empty_index_key_from_the_item_is_no_reason_to_cancel_but_invalid() {
 fn expiry_deletes_only_an_expired_item_and_the_table_does_not_pay() {
     let asked = ["lock", "backlog", "item"];
     let removed = "log Remove by Ttl, 0 + 0 units";
-    check(EXPIRY, &delete(), Leader::with(Some(expired())), &asked, removed);
+    let logged = ["lock", "backlog", "item", "space"];
+    check(EXPIRY, &delete(), Leader::with(Some(expired())), &logged, removed);
     let stays = "Item: ConditionalCheckFailedException, 0 units";
     check(EXPIRY, &delete(), Leader::with(Some(indexed())), &asked, stays);
     check(EXPIRY, &delete(), Leader::with(None), &asked, stays);
