@@ -61,7 +61,7 @@ impl Disks {
         self.avoids_leading.load(Ordering::Relaxed)
     }
 
-    /// Whether the writes to any group are slowed down, because a disk is short or frees its garbage.
+    /// Whether the writes to any group are slowed down, because a disk is short or frees garbage.
     pub fn is_pacing(&self) -> bool {
         self.is_pacing.load(Ordering::Relaxed)
     }

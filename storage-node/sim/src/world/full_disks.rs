@@ -207,7 +207,6 @@ impl History {
         let nodes = &self.regions[0];
         let mut refusals = 0;
         while refusals < 3 {
-            // The backup store compresses, but the simulated disks do not.
             let text = nodes.random.next_u64().to_string().repeat(ITEM_BYTES / 19);
             match send(nodes, TABLE, self.next.get(), Some(&text)).await {
                 Ok(()) => {
@@ -374,10 +373,14 @@ impl History {
 }
 
 /// Runs a history, and returns the kinds of the remedies that were followed, each once in a row.
-fn remedies(seed: u64, reader: Reader, depth: Depth) -> Result<String, String> {
+fn remedies(
+    seed: u64,
+    reader: Reader,
+    run: impl AsyncFnOnce(&History) -> Outcome,
+) -> Result<String, String> {
     simulate(async {
         let history = History::begin(seed, reader).await;
-        let outcome = history.run(depth).await;
+        let outcome = run(&history).await;
         for nodes in history.regions {
             Arc::into_inner(nodes).unwrap().stop().await;
         }
@@ -393,7 +396,7 @@ fn remedies(seed: u64, reader: Reader, depth: Depth) -> Result<String, String> {
 fn check(reader: Reader, first_remedies: [&str; 2]) {
     for seed in super::seeds(1) {
         for (depth, first) in [Depth::Reserve, Depth::Floor].into_iter().zip(first_remedies) {
-            let followed = remedies(seed, reader, depth);
+            let followed = remedies(seed, reader, async |history| history.run(depth).await);
             println!("seed {seed}, {reader:?}, {depth:?}: {followed:?}");
             assert!(followed.unwrap().starts_with(first));
         }
@@ -437,9 +440,37 @@ fn the_findings_free_full_disks_of_a_global_table() {
 }
 
 #[test]
+#[ignore = "cargo xtask test --long"]
+fn the_findings_free_full_disks_of_a_deleted_table_whose_last_backup_is_stuck() {
+    let followed = remedies(0, Reader::Archive, async |history| {
+        // Each upload frees the change log, which makes space for more items.
+        for _ in 0..4 {
+            history.fill().await?;
+            sleep(SECOND * 70).await;
+        }
+        history.regions[0].cut_store_off(true);
+        history.sink_below_floor().await?;
+        history.follow_findings().await
+    });
+    assert_eq!(followed.unwrap(), "deleteTable abandonLastBackup");
+}
+
+#[test]
+fn the_findings_free_full_disks_of_other_files() {
+    let followed = remedies(0, Reader::Stream, async |history| {
+        send(&history.regions[0], TABLE, 0, Some("text")).await.unwrap();
+        history.next.set(1);
+        history.sink_below_floor().await?;
+        history.follow_findings().await
+    });
+    assert_eq!(followed.unwrap(), "removeOtherFiles");
+}
+
+#[test]
 #[ignore = "cargo xtask test --extended"]
 fn deletions_that_take_full_disks_to_zero_are_caught() {
     faults::set(Some(Fault::DeletionsUnlimited));
-    let problem = remedies(0, Reader::Stream, Depth::Reserve).unwrap_err();
+    let followed = remedies(0, Reader::Stream, async |history| history.run(Depth::Reserve).await);
+    let problem = followed.unwrap_err();
     assert!(problem.contains("had only"), "{problem}");
 }

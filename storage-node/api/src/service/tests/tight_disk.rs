@@ -32,9 +32,10 @@ async fn report_tight_peers(node: &Database) {
 /// Puts items of this size for 15 seconds. Returns the errors.
 async fn put(node: &Arc<Database>, table: &str, size_bytes: usize) -> Vec<ApiError> {
     let (until, mut errors) = (Instant::now() + Duration::from_secs(15), Vec::new());
-    let item = json!({"pk": {"S": "a"}, "text": {"S": "x".repeat(size_bytes)}});
-    let request = json!({"TableName": table, "Item": item});
     while Instant::now() < until {
+        // A put that changes nothing appends nothing.
+        let text = format!("{:?}{}", until - Instant::now(), "x".repeat(size_bytes));
+        let request = json!({"TableName": table, "Item": {"pk": {"S": "a"}, "text": {"S": text}}});
         errors.extend(call(node, "PutItem", &request).await.err());
         sleep(Duration::from_millis(200)).await;
     }
