@@ -2,10 +2,12 @@
 
 mod stranded;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
 use stator_admin_api::{GroupStatus, NodeState};
+use stator_catalog::CatalogState;
 use stator_catalog::message::report::NodeReport;
 use stator_core::disks::{PeerDisk, Survey};
 use stator_replication::{GroupId, NodeId};
@@ -45,22 +47,24 @@ impl Health {
                 self.cluster.disks.set_survey(Survey::default());
                 self.cluster.has_company().await;
             }
+            // Before the reports, so that no replica in it is newer than the report of its disk.
+            let state = self.cluster.catalog.current();
             let others: Vec<NodeId> = self.cluster.other_nodes().collect();
             let asked = others
                 .iter()
                 .map(|node| async { Some((*node, self.cluster.report_of(*node).await?)) });
             let reports = Vec::from_iter(join_all(asked).await.into_iter().flatten());
-            self.cluster.disks.set_survey(self.survey(&reports));
+            self.cluster.disks.set_survey(self.survey(&state, &reports));
             *self.gives_up.lock() = stranded.look(self.look(&reports), Instant::now());
             self.cluster.tick(ASK_EVERY).await;
         }
     }
 
-    fn survey(&self, reports: &[(NodeId, NodeReport)]) -> Survey {
+    fn survey(&self, state: &CatalogState, reports: &[(NodeId, NodeReport)]) -> Survey {
         let mut survey = Survey::default();
         for (node, report) in reports {
             let disk = report.node.disk.clone().unwrap_or_default();
-            let paused = report.node.paused_groups.iter().copied().map(GroupId).collect();
+            let paused = groups_not_stored(state, *node, &report.node.paused_groups);
             survey
                 .peers
                 .insert(*node, PeerDisk { disk, paused, is_reclaiming: report.is_reclaiming });
@@ -105,6 +109,16 @@ impl Health {
     }
 }
 
+/// Returns the groups whose entries `node` does not store: those it has `paused`, and those in
+/// which it is no voter.
+///
+/// Placement gives a node a replica only when it has space. So a shortage that the node reported
+/// before must not stop the writes of that group until the next poll.
+fn groups_not_stored(state: &CatalogState, node: NodeId, paused: &[u32]) -> BTreeSet<GroupId> {
+    let elsewhere = state.groups.values().filter(|row| !row.voters.contains(&node));
+    elsewhere.map(|row| row.group_id).chain(paused.iter().copied().map(GroupId)).collect()
+}
+
 /// Returns the voters that are far behind the majority of their group. So a majority is never left behind.
 fn left_behind(group: &GroupStatus) -> impl Iterator<Item = &str> {
     let mut lags = Vec::from_iter(group.voters.iter().map(|voter| voter.lag_entries));
@@ -116,9 +130,23 @@ fn left_behind(group: &GroupStatus) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use stator_admin_api::VoterStatus;
+    use stator_catalog::rows::GroupRow;
 
     use super::*;
+
+    #[test]
+    fn a_shortage_does_not_count_for_a_replica_that_the_node_gets_later() {
+        let row = |id, voters: &[u64]| {
+            let voters = voters.iter().copied().map(NodeId).collect();
+            (GroupId(id), GroupRow { group_id: GroupId(id), voters })
+        };
+        let groups = [row(1, &[1, 2, 3]), row(2, &[1, 2, 3]), row(3, &[1, 2])];
+        let state = CatalogState { groups: Arc::new(groups.into()), ..CatalogState::default() };
+        assert_eq!(groups_not_stored(&state, NodeId(3), &[2]), [GroupId(2), GroupId(3)].into());
+    }
 
     #[test]
     fn entries_that_no_majority_has_leave_nobody_behind() {
