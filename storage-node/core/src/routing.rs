@@ -183,7 +183,7 @@ impl Cluster {
                 }
                 Refusal::StaleRoute => return Err(RouteError::Stale),
                 Refusal::Unknown => *unknown = true,
-                Refusal::StorageFailed if routed.any_replica() => {
+                Refusal::StorageFailed | Refusal::NotExecuted if routed.any_replica() => {
                     hint = target.and_then(|failed| self.voter_after(routed.group(), failed));
                 }
                 Refusal::NotLeader { hint: Some(leader) } => {
@@ -291,7 +291,9 @@ impl Cluster {
             if routed.any_replica() && tried == 0 && local.replica.is_readable() {
                 return Some(self.node_id());
             }
-            if let Some(leader) = local.replica.leader() {
+            let is_worth_asking =
+                |leader: &NodeId| !routed.any_replica() || !self.reach.is_silent(*leader);
+            if let Some(leader) = local.replica.leader().filter(is_worth_asking) {
                 return Some(leader);
             }
         }

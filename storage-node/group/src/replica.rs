@@ -1,6 +1,7 @@
 //! This node's replica of a group, as every room may use it. It cannot write: only [`super::leader`] proposes to the log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_catalog::message::Refusal;
@@ -63,9 +64,26 @@ impl Replica {
 
     /// Whether the replica's data may be read. Ask again after a read: it counts only if the data was readable to its end.
     ///
-    /// A paused replica is not readable, because it can be hours behind.
+    /// A replica that is behind leaves reads to the others. Without a leader it cannot catch up,
+    /// and no other replica may be within reach, so it serves what it has.
     pub fn is_readable(&self) -> bool {
+        self.is_in_service() && !(self.is_behind() && self.leader().is_some())
+    }
+
+    /// Whether the replica has whole data and takes new entries, whatever its lag.
+    pub fn is_in_service(&self) -> bool {
         self.handle.is_readable() && !self.handle.is_paused()
+    }
+
+    /// Returns the time since the replica last had all that its leader called committed.
+    /// It is zero while the replica knows of no committed entry that it lacks.
+    pub fn lag(&self) -> Duration {
+        self.handle.lag()
+    }
+
+    /// Whether [`Self::lag`] exceeds a second (ADR 0093).
+    pub fn is_behind(&self) -> bool {
+        self.handle.is_behind()
     }
 
     /// Makes the replica refuse new log entries, or accept them again.
@@ -99,7 +117,7 @@ impl Replica {
     }
 
     /// Returns the members that this leader is sending a snapshot, each with the bytes and the time so far.
-    pub fn snapshots_in_flight(&self) -> Vec<(NodeId, (u64, std::time::Duration))> {
+    pub fn snapshots_in_flight(&self) -> Vec<(NodeId, (u64, Duration))> {
         self.handle.snapshots_in_flight()
     }
 

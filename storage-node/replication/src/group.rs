@@ -47,6 +47,7 @@ use crate::log::GroupLogStorage;
 use crate::metrics::ReplicationMetrics;
 use crate::peers::prober::Prober;
 use crate::peers::timeouts::slow_disk_time;
+use crate::planted::{self, Bug};
 use crate::raft::from_log_id;
 use crate::read_lease::Lease;
 use crate::resources::Resources;
@@ -445,6 +446,19 @@ impl GroupHandle {
         self.inner.progress.is_readable()
             && !self.inner.distrusted.load(Ordering::Acquire)
             && !self.inner.gate.is_closed()
+    }
+
+    /// Returns the time since this replica last had all that its leader called committed.
+    /// It is zero while the replica knows of no committed entry that it lacks.
+    #[must_use]
+    pub fn lag(&self) -> Duration {
+        self.inner.progress.lag.get()
+    }
+
+    /// Whether [`GroupHandle::lag`] exceeds a second (ADR 0093).
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.inner.progress.lag.is_behind() && !planted::has(Bug::LagIgnored)
     }
 
     /// Makes this node stand for election now, unless it has promised its vote to somebody else, or has come back to the group and

@@ -216,6 +216,14 @@ pub struct Timing {
     pub segment_size_bytes: u64,
 }
 
+impl Timing {
+    /// Returns the lag beyond which a replica is behind: a second, unless heartbeats are rare.
+    /// Only heartbeats tell the replica of an idle group that it is current.
+    pub(crate) fn lag_max(&self) -> Duration {
+        Duration::from_secs(1).max(self.heartbeat_interval * 4)
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
         Self {

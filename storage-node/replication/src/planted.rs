@@ -11,6 +11,8 @@ pub enum Bug {
     EarlyHandover,
     /// No timer follows the measured syncs, and failed elections do not back off.
     FixedElectionTimers,
+    /// A replica never counts as behind.
+    LagIgnored,
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -5,6 +5,7 @@ pub(crate) mod counters;
 pub(crate) mod digest;
 pub(crate) mod engine_writer;
 pub(crate) mod index_snapshots;
+pub(crate) mod lag;
 pub(crate) mod outcomes;
 pub(crate) mod presence;
 pub(crate) mod progress;

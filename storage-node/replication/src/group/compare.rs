@@ -71,6 +71,10 @@ impl GroupHandle {
         if self.applied_in(view)? != Some(log_index) {
             return Ok(Sight::Passed);
         }
+        // Its node may have removed the items of a table whose deletion it has yet to apply.
+        if self.is_behind() {
+            return Ok(Sight::Missed);
+        }
         let piece = piece(view, inner.data.ranges(view, inner.group)?, start, PIECE_SIZE_BYTES)?;
         // The files of a replica that ends may go from under the view.
         Ok(if inner.progress.has_ended() { Sight::Missed } else { Sight::Seen(piece) })

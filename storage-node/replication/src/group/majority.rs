@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::Instant;
 
 use super::GroupHandle;
 use crate::Timing;
@@ -51,6 +52,18 @@ impl GroupHandle {
                 && !self.is_followed_within(timing.election_timeout_if_refused)
         });
         self.inner.check_quorum.note(is_lost);
+    }
+
+    /// Records that this node, if it leads, was current when its majority last followed it.
+    /// The heartbeat timer calls this, so that a handover does not leave the old leader behind.
+    pub(crate) fn note_lead(&self) {
+        if self.leadership().is_none() {
+            return;
+        }
+        let followed = self.inner.raft.metrics().borrow_watched().last_quorum_acked;
+        if let Some(at) = followed.and_then(|at| Instant::now().checked_sub(at.elapsed())) {
+            self.inner.progress.lag.note_led(at);
+        }
     }
 
     /// Whether the group has no voter but this node.

@@ -17,6 +17,7 @@ pub(super) async fn run(groups: Groups, prober: Arc<Prober>, timing: Timing) {
         let may_skip = is_optional && prober.has_level_3();
         for group in groups.handles() {
             group.check_quorum(&timing);
+            group.note_lead();
             beat(&group, interval, may_skip);
         }
     }

@@ -142,6 +142,9 @@ impl GroupServer {
             Err(Rejected::Deposed(higher)) => return Ok(Answer::HigherVote(higher.into())),
             Err(Rejected::Invalid(reason)) => return Err(reason.to_owned()),
         }
+        if let Some(committed) = committed {
+            self.progress.lag.note_committed(committed, Instant::now());
+        }
         // Record the contact before Raft accepts the message, so that any vote that Raft handles afterwards sees it.
         if self.log.vote().is_none_or(|own| own.term <= vote.term) {
             self.progress.heard_leader();

@@ -112,7 +112,7 @@ pub(crate) struct GroupState {
 impl GroupState {
     /// Reads the state of a group, and ends an install that a crash interrupted.
     pub(crate) async fn open(resources: &Resources, group: GroupId) -> Result<Self, StartError> {
-        let progress = Arc::new(Progress::new());
+        let progress = Arc::new(Progress::new(resources.timing.lag_max()));
         let outbox = Arc::new(Outbox::default());
         let machine = StateMachine::open(group, resources, progress.clone(), outbox.clone()).await;
         let machine = machine.map_err(|source| StartError::State { group, source })?;

@@ -41,7 +41,7 @@ pub enum Sight {
     Seen(Piece),
     /// It had applied later entries already.
     Passed,
-    /// It did not get there in time, or is being filled or removed.
+    /// It did not get there in time, is behind, or is being filled or removed.
     Missed,
 }
 

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::lag::Lag;
 use super::request_index::RequestIndex;
 use super::rows::AppliedState;
 use crate::entry::LogPosition;
@@ -30,6 +31,8 @@ pub(crate) struct Progress {
     paused: AtomicBool,
     /// Whether this node has applied everything that it may have shown to readers before its start.
     caught_up: AtomicBool,
+    /// How far this node is behind the leader.
+    pub(crate) lag: Lag,
     /// The requests that took effect lately. The state machine and those who evaluate lock it for moments.
     remembered: Mutex<RequestIndex>,
     /// Held while rows of remembered requests are written, so that [`super::sweep`] never replaces a newer row.
@@ -59,7 +62,7 @@ pub(crate) struct Contact {
 }
 
 impl Progress {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(lag_max: Duration) -> Self {
         Self {
             applied: watch::channel(0).0,
             position: watch::channel(None).0,
@@ -68,6 +71,7 @@ impl Progress {
             installing: AtomicBool::new(false),
             paused: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
+            lag: Lag::new(lag_max, Instant::now()),
             remembered: Mutex::default(),
             ring: Arc::default(),
             appended: Mutex::default(),
@@ -148,6 +152,7 @@ impl Progress {
 
     pub(crate) fn set(&self, state: &AppliedState) {
         self.clock.fetch_max(state.hlc.0, Ordering::AcqRel);
+        self.lag.note_applied(state.applied);
         self.position.send_replace(state.applied);
         let term = state.applied.map_or(0, |applied| applied.term);
         self.term.send_if_modified(|held| std::mem::replace(held, term) != term);
@@ -241,7 +246,7 @@ mod tests {
 
     #[test]
     fn the_clock_ascends_whatever_the_wall_clock_does() {
-        let progress = Progress::new();
+        let progress = Progress::new(Duration::ZERO);
         let first = progress.next_hlc(Hlc(1000));
         let second = progress.next_hlc(Hlc(10));
         assert!(second > first);

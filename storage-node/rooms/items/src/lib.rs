@@ -11,7 +11,7 @@
 //! # The walk of one GetItem
 //!
 //! 1. The node that the client asked answers an eventually consistent read, if it has a replica of
-//!    the item's partition (`read.rs`).
+//!    the item's partition that is not behind (`read.rs`, ADR 0093).
 //! 2. For a strongly consistent read, that replica first confirms the group's leader. It asks its
 //!    peers for their votes, and the reads of all groups share that request
 //!    (`storage-node/replication/src/group/confirm.rs`, ADR 0044).

@@ -1,6 +1,7 @@
 //! Reading items by key.
 //!
 //! An eventually consistent read takes what this node's replica holds, or any other replica if there is none here.
+//! A replica that is behind counts as none (ADR 0093).
 //! A strongly consistent read first confirms the leader, once for all keys of a group. A follower that has caught up then reads its
 //! own store (ADR 0044). Otherwise the leader reads.
 
@@ -291,6 +292,8 @@ impl Items {
                     return Err(Refusal::StaleRoute);
                 }
             }
+        } else {
+            local.check_readable()?;
         }
         let items = keys
             .iter()

@@ -32,6 +32,7 @@ use stator_throughput::Throughput;
 
 use self::metrics::Surveyed;
 pub use self::space::Space;
+use self::survey::CURRENT_WITHIN;
 
 /// A follower that lacks no more entries than this has caught up: they are in flight.
 const CAUGHT_UP_ENTRIES_MAX: u64 = 64;
@@ -184,9 +185,12 @@ impl Status {
         let stalled = self.surveyed.stalled();
         let own = stalled.iter().filter(|(_, node)| *node == self.cluster.node_id());
         // A replica that installs a snapshot cannot serve, so it counts as stalled.
+        // A short lag moves reads to other replicas, but is no reason to change the cluster.
         let unreadable = groups
             .iter()
-            .filter(|(_, local)| !local.replica.is_readable())
+            .filter(|(_, local)| {
+                !local.replica.is_in_service() || local.replica.lag() > CURRENT_WITHIN
+            })
             .map(|(group, _)| *group);
         NodeReport {
             stalled: own.map(|(group, _)| *group).chain(unreadable).collect(),

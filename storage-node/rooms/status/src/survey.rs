@@ -20,7 +20,7 @@ use super::metrics::{Lag, PeerLag, Survey};
 
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
 /// A follower that lacks an entry older than this is lagging. Entries in flight are milliseconds old.
-const CURRENT_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const CURRENT_WITHIN: Duration = Duration::from_secs(5);
 
 /// State carried from one survey to the next.
 #[derive(Default)]

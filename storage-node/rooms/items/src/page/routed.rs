@@ -47,6 +47,8 @@ impl Items {
         if query.consistent {
             local.replica.read_index(deadline).await?;
             local.lead()?.check(partition)?;
+        } else {
+            local.check_readable()?;
         }
         if let Bound::Included(key) | Bound::Excluded(key) = &range.0 {
             self.throughput.traffic.read(partition.partition_id, key);
