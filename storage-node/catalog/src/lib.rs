@@ -76,6 +76,8 @@ pub struct CatalogState {
     pub version: u64,
     /// The number of the next new partition. Every partition so far has a smaller one.
     pub next_partition: u64,
+    /// The storage id of the next new table or index. Every one so far has a smaller id.
+    pub next_storage_id: StorageId,
     /// `None` before the cluster was founded.
     pub cluster: Option<Arc<ClusterRow>>,
     /// By name.
@@ -218,7 +220,11 @@ impl Catalog {
             Some(keys) => with_rows(&held, &*state, &keys, counters.version)?,
             None => whole(&held, &*state, counters.version)?,
         };
-        let next = CatalogState { next_partition: counters.next_partition_id.0, ..next };
+        let next = CatalogState {
+            next_partition: counters.next_partition_id.0,
+            next_storage_id: counters.next_storage_id,
+            ..next
+        };
         *self.current.write() = Arc::new(next);
         self.versions.send_replace(counters.version);
         Ok(())
@@ -413,6 +419,7 @@ fn whole(
     Ok(CatalogState {
         version,
         next_partition: held.next_partition,
+        next_storage_id: held.next_storage_id,
         cluster,
         formats: read(state, FORMATS_KEY)?.unwrap_or_default(),
         identities: identities(held, state)?,

@@ -8,6 +8,7 @@
 mod archive;
 mod auto_scaling;
 mod backups;
+mod behind;
 mod contention;
 mod encryption;
 mod finality;

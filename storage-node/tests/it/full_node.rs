@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -96,6 +97,11 @@ impl Rig {
         .await;
     }
 
+    async fn has_two_voters_somewhere(&self) -> bool {
+        let has_two = |group: &Value| group["voters"].as_array().unwrap().len() == 2;
+        self.status().await["groups"].as_array().is_some_and(|groups| groups.iter().any(has_two))
+    }
+
     /// Checks that the third node has these items itself, by eventually consistent reads after the others are killed.
     async fn check_third_has(&mut self, numbers: Range<usize>, size: usize) {
         self.cluster.nodes[0].kill();
@@ -162,7 +168,52 @@ async fn one_full_disk_of_two_that_answer_refuses_data_on_every_node() {
     .await;
 }
 
-/// The node misses the deletion, because earlier entries add data. So only the removal of its replicas frees the space.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --extended"]
+async fn a_node_that_resumes_serves_no_read_from_before_its_pause() {
+    let rig = Rig::start(320).await;
+    let foreign = rig.pause().await;
+    rig.write(TABLE, 0..110, LARGE_BYTES).await;
+    let last = 200..212;
+    rig.write(TABLE, last.clone(), 10).await;
+    // Within its bound, a replica may lack these items.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    std::fs::remove_file(foreign).unwrap();
+    let read = async {
+        for number in last.cycle() {
+            let get = json!({"TableName": TABLE, "Key": pk(number)});
+            let found = rig.client.call(rig.cluster.nodes[2].api, "GetItem", get).await;
+            assert_eq!(found["Item"], item(number, 10));
+        }
+    };
+    tokio::select! {
+        () = rig.wait_recovered() => {}
+        () = read => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
+async fn a_paused_node_drops_a_deleted_table_and_keeps_its_votes() {
+    let mut rig = Rig::start(800).await;
+    rig.client.create_table(rig.cluster.nodes[0].api, "large").await;
+    rig.write("large", 0..1_100, LARGE_BYTES).await;
+    rig.pause().await;
+    rig.write(TABLE, 0..20, 1_000).await;
+    // Its replicas are not readable after a start until they have caught up.
+    rig.cluster.nodes[2].kill();
+    rig.cluster.nodes[2].start();
+    rig.client.call(rig.cluster.nodes[0].api, "DeleteTable", json!({"TableName": "large"})).await;
+    eventually("freed", || async {
+        assert!(!rig.has_two_voters_somewhere().await, "the node has given up a replica");
+        rig.status().await["nodes"][2]["disk"]["freeBytes"].as_u64() > Some(250 << 20)
+    })
+    .await;
+    rig.wait_recovered().await;
+    rig.check_third_has(0..20, 1_000).await;
+}
+
+/// The node misses the deletions, because earlier entries add data. So only the removal of its replicas frees the space.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "cargo xtask test --long"]
 async fn a_node_that_is_full_of_deleted_items_gives_its_replicas_up_and_gets_them_again() {
@@ -171,25 +222,38 @@ async fn a_node_that_is_full_of_deleted_items_gives_its_replicas_up_and_gets_the
     rig.write("large", 0..1_100, LARGE_BYTES).await;
     rig.pause().await;
     rig.write(TABLE, 0..20, 1_000).await;
-    rig.client.call(rig.cluster.nodes[0].api, "DeleteTable", json!({"TableName": "large"})).await;
-    let has_two_voters = |group: &Value| group["voters"].as_array().unwrap().len() == 2;
-    eventually("without a replica", || async {
-        rig.status().await["groups"]
-            .as_array()
-            .is_some_and(|groups| groups.iter().any(has_two_voters))
-    })
-    .await;
-    // Each further replica waits for its turn, and the first ones may be empty.
-    for _ in 0..6 {
-        let mut status = rig.status().await;
-        // The test runner prints this if the wait below times out.
-        eprintln!("{status}");
-        let before = status["nodes"][2]["replicas"].take();
-        eventually("freeing space", || async {
-            let third = rig.status().await["nodes"][2].take();
-            third["replicas"] != before || third["disk"]["isShort"] == false
+    for number in 0..1_100 {
+        rig.client.delete_item(rig.cluster.nodes[0].api, "large", &pk(number)).await;
+    }
+    // The other two have ample space, so no write may be refused meanwhile.
+    let write = async {
+        loop {
+            rig.write(TABLE, 0..20, 1_000).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let give_up = async {
+        eventually("without a replica", || rig.has_two_voters_somewhere()).await;
+        // Each further replica waits for its turn, and the first ones may be empty.
+        for _ in 0..6 {
+            let mut status = rig.status().await;
+            // The test runner prints this if the wait below times out.
+            eprintln!("{status}");
+            let before = status["nodes"][2]["replicas"].take();
+            eventually("freeing space", || async {
+                let third = rig.status().await["nodes"][2].take();
+                third["replicas"] != before || third["disk"]["isShort"] == false
+            })
+            .await;
+        }
+        eventually("with three replicas", || async {
+            rig.status().await["underReplicatedGroups"] == 0
         })
         .await;
+    };
+    tokio::select! {
+        () = give_up => {}
+        () = write => {}
     }
     rig.wait_recovered().await;
     rig.check_third_has(0..20, 1_000).await;

@@ -9,6 +9,10 @@
 //! decides this, because the row that opens a partition is written with its first item. Storage ids
 //! are never reused.
 //!
+//! A replica that is behind does not keep a deleted table's rows by its open partitions. The catalog
+//! drops a table only after each group has committed the closing of its partitions. Until the
+//! replica has caught up, nobody reads or compares it, and it cannot lead (ADR 0093).
+//!
 //! For a live table, the catalog decides. A key is a leftover if the catalog has issued its epoch
 //! and no partition of that epoch still covers it. No partition gets such a key again. A lagging
 //! replica keeps it until it learns that its partition has ended.
@@ -37,6 +41,9 @@ use super::Tables;
 const LOOK_AGAIN_MIN: Duration = Duration::from_secs(1);
 /// The interval of routine searches. A snapshot from an older release may bring leftovers.
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
+/// The interval of searches while a replica is behind. The entries that it applies may write to a
+/// deleted table again.
+const LOOK_AGAIN_BEHIND: Duration = Duration::from_secs(8);
 /// The pause after a batch of deletions lasts at least this many times as long as the batch.
 const PAUSE_PER_BATCH: u32 = 2;
 /// Caps the budget's pause. On a full disk, urgent compactions exhaust the budget, and would stall the deletions that free space.
@@ -63,8 +70,12 @@ impl Tables {
                 let is_newest = token
                     .run_until_cancelled(self.cluster.catch_up(Instant::now() + REQUEST_TIMEOUT));
                 if state.cluster.is_some() && is_newest.await == Some(Ok(())) {
-                    self.remove_leftovers_now(Living::of(&self.cluster.catalog.current())).await;
-                    pause = (pause * 2).min(LOOK_AGAIN_MAX);
+                    let behind = self.groups_behind();
+                    let pause_max =
+                        if behind.is_empty() { LOOK_AGAIN_MAX } else { LOOK_AGAIN_BEHIND };
+                    let living = Living::of(&self.cluster.catalog.current());
+                    self.remove_leftovers_now(living, behind).await;
+                    pause = (pause * 2).min(pause_max);
                 }
                 due = Instant::now() + pause;
             }
@@ -77,19 +88,24 @@ impl Tables {
         }
     }
 
-    async fn remove_leftovers_now(&self, living: Living) {
+    fn groups_behind(&self) -> BTreeSet<GroupId> {
+        let groups = self.cluster.groups.all();
+        groups.iter().filter(|(_, local)| local.replica.is_behind()).map(|(id, _)| *id).collect()
+    }
+
+    async fn remove_leftovers_now(&self, living: Living, behind: BTreeSet<GroupId>) {
         let (engine, token) = (Arc::clone(&self.cluster.engine), self.cluster.tasks.token());
         let replication = self.cluster.replication.clone();
         let removed = self.cluster.tasks.spawn_blocking("remove leftovers", move || {
             // A replica that is being filled may receive items before the row that opens their
             // partition. Checking before and after the snapshot ensures that `groups` covers every
             // group with items in it.
-            let (Some(_), state, Some(groups)) =
-                (replication.whole_groups(), engine.snapshot(), replication.whole_groups())
-            else {
-                return Ok(());
-            };
-            let found = leftovers(&*state, &groups, &living)?;
+            let were_whole = replication.whole_groups().is_some();
+            let state = engine.snapshot();
+            let whole = replication.whole_groups().filter(|_| were_whole);
+            let are_whole = whole.is_some();
+            let groups = whole.unwrap_or_else(|| Vec::from_iter(replication.held_groups()));
+            let found = leftovers(&*state, &Replicas { groups, are_whole, behind }, &living)?;
             drop(state);
             for (id, range) in found {
                 if token.is_cancelled() {
@@ -111,9 +127,22 @@ impl Tables {
     }
 }
 
-/// What the catalog wants kept, by storage id.
+/// The replicas of this node.
+struct Replicas {
+    groups: Vec<GroupId>,
+    /// Whether each has the rows that open the partitions of its items. One that is being filled
+    /// may not.
+    are_whole: bool,
+    behind: BTreeSet<GroupId>,
+}
+
+/// What the catalog wants kept.
 #[derive(Debug, Default)]
-struct Living(BTreeMap<StorageId, Option<Migrated>>);
+struct Living {
+    parts: BTreeMap<StorageId, Option<Migrated>>,
+    /// A table or index with this id or a greater one is newer than the catalog.
+    next_storage_id: StorageId,
+}
 
 /// A table or index of a table in which a reshape has migrated data.
 #[derive(Debug)]
@@ -146,13 +175,18 @@ impl Living {
                 );
             }
         }
-        Self(living)
+        Self { parts: living, next_storage_id: state.next_storage_id }
+    }
+
+    /// Whether the catalog has had the table or index of `prefix`, and has it no longer.
+    fn has_deleted(&self, prefix: StorageId) -> bool {
+        prefix.owner() < self.next_storage_id && !self.parts.contains_key(&prefix.owner())
     }
 
     /// The ranges under `prefix` that nobody needs. `held` are those of this node's replicas.
     fn unneeded(&self, prefix: StorageId, held: &[KeyRange]) -> Vec<KeyRange> {
         let all = hash_range(prefix, 0, u64::MAX);
-        let migrated = match self.0.get(&prefix.owner()) {
+        let migrated = match self.parts.get(&prefix.owner()) {
             None if held.is_empty() => return vec![all],
             Some(Some(migrated)) if prefix.epoch() <= migrated.epoch.0 => migrated,
             _ => return Vec::new(),
@@ -191,13 +225,16 @@ fn migrations(state: &CatalogState) -> BTreeSet<(StorageId, Epoch, usize, usize)
 /// The ranges that have rows, and that neither a replica of this node nor the catalog needs.
 fn leftovers(
     state: &dyn EngineSnapshot,
-    groups: &[GroupId],
+    replicas: &Replicas,
     living: &Living,
 ) -> Result<Vec<(StorageId, KeyRange)>, EngineError> {
     let mut held: BTreeMap<StorageId, Vec<KeyRange>> = BTreeMap::new();
-    for group in groups {
+    for group in &replicas.groups {
+        let is_behind = replicas.behind.contains(group);
         for (prefix, range) in item_ranges(state, *group)? {
-            held.entry(prefix).or_default().push(range);
+            if !(is_behind && living.has_deleted(prefix)) {
+                held.entry(prefix).or_default().push(range);
+            }
         }
     }
     let mut found = Vec::new();
@@ -210,13 +247,16 @@ fn leftovers(
         let Some(id) = first.and_then(|(key, _)| storage_id_of(&key)) else {
             break;
         };
+        next = id.0.checked_add(1);
+        if !replicas.are_whole && !living.has_deleted(id) {
+            continue;
+        }
         for range in living.unneeded(id, held.get(&id).map_or(&[], Vec::as_slice)) {
             let (lower, upper) = borrowed(&range);
             if state.scan(Keyspace::Items, lower, upper, Direction::Forward).next().is_some() {
                 found.push((id, range));
             }
         }
-        next = id.0.checked_add(1);
     }
     Ok(found)
 }
@@ -300,9 +340,19 @@ mod tests {
         })
     }
 
+    fn current() -> Replicas {
+        Replicas { groups: vec![GROUP], are_whole: true, behind: BTreeSet::new() }
+    }
+
     fn found(engine: &dyn Engine, living: &[u64]) -> Vec<u64> {
-        let living = Living(living.iter().map(|id| (StorageId(*id), None)).collect());
-        let found = leftovers(&*engine.snapshot(), &[GROUP], &living).unwrap();
+        found_in(&current(), engine, living)
+    }
+
+    /// The catalog has issued the storage ids up to 7.
+    fn found_in(replicas: &Replicas, engine: &dyn Engine, living: &[u64]) -> Vec<u64> {
+        let parts = living.iter().map(|id| (StorageId(*id), None)).collect();
+        let living = Living { parts, next_storage_id: StorageId(8) };
+        let found = leftovers(&*engine.snapshot(), replicas, &living).unwrap();
         found.into_iter().map(|(id, _)| id.0).collect()
     }
 
@@ -326,11 +376,10 @@ mod tests {
             let rows = items(StorageId(7).in_epoch(epoch), 10);
             write(&engine, rows.skip(if epoch == 1 { 0 } else { 5 }));
         }
-        let living = Living(
-            [(StorageId(7), Some(Migrated { epoch: Epoch(3), partitions: vec![stays, target] }))]
-                .into(),
-        );
-        let found = || leftovers(&*engine.snapshot(), &[GROUP], &living).unwrap();
+        let migrated = Migrated { epoch: Epoch(3), partitions: vec![stays, target] };
+        let parts = [(StorageId(7), Some(migrated))].into();
+        let living = Living { parts, next_storage_id: StorageId(8) };
+        let found = || leftovers(&*engine.snapshot(), &current(), &living).unwrap();
         let given_up = StorageId(7).in_epoch(2);
         let given_up = (given_up, hash_range(given_up, 0, u64::MAX));
         // This replica does not know yet that its partition has ended.
@@ -358,6 +407,23 @@ mod tests {
         assert_eq!(found(&engine, &[6]), [3, 4, 7]);
         write(&engine, [partition_forgotten(&partition(PartitionId(1)))]);
         assert_eq!(found(&engine, &[]), [3, 4, 6, 7]);
+    }
+
+    #[test]
+    fn a_replica_that_is_behind_keeps_all_but_the_tables_that_the_catalog_has_deleted() {
+        let engine = CountingEngine::default();
+        // The catalog has 5 and has deleted 3, 4 and 6. It does not know 8 and 9 yet.
+        write(&engine, [opened(PartitionId(1), StorageId(3), vec![StorageId(4)])]);
+        write(&engine, [opened(PartitionId(2), StorageId(5), Vec::new())]);
+        write(&engine, [opened(PartitionId(3), StorageId(8), Vec::new())]);
+        for storage_id in [3, 4, 5, 6, 8, 9] {
+            write(&engine, items(StorageId(storage_id), 2));
+        }
+        let behind = Replicas { behind: [GROUP].into(), ..current() };
+        assert_eq!(found_in(&current(), &engine, &[5]), [6, 9]);
+        assert_eq!(found_in(&behind, &engine, &[5]), [3, 4, 6, 9]);
+        let being_filled = Replicas { are_whole: false, ..behind };
+        assert_eq!(found_in(&being_filled, &engine, &[5]), [3, 4, 6]);
     }
 
     #[test]
