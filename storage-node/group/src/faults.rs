@@ -27,6 +27,8 @@ pub enum Fault {
     MembersNotAsked,
     /// The cluster writes into the backup store whatever its markers show.
     MarkersIgnored,
+    /// Leaders admit writes while a stopping cluster uploads its last changes.
+    WritesNotPaused,
     /// The daily check looks at no file.
     NothingChecked,
     /// No deletion is refused or paced for disk space, as in release 0.5.

@@ -33,9 +33,10 @@ impl Leader {
     /// Checks that a write may begin in a partition.
     ///
     /// # Errors
-    /// [`Refusal::NotExecuted`] while the partition is fenced.
+    /// [`Refusal::NotExecuted`] while the partition is fenced, or the group's writes are paused.
     pub(super) fn check_fence(&self, partition_id: PartitionId) -> Result<(), Refusal> {
-        let is_fenced = self.local.fenced.0.read().contains(&partition_id);
+        let is_fenced = self.local.fenced.0.read().contains(&partition_id)
+            || self.local.archive.are_writes_paused();
         if is_fenced { Err(Refusal::NotExecuted) } else { Ok(()) }
     }
 }

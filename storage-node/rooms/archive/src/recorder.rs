@@ -1,6 +1,7 @@
 //! The task that archives the changes of one group while this node leads it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
 use std::time::Duration;
 
 use stator_backup_files::manifest::GroupManifest;
@@ -28,7 +29,7 @@ use super::uploads::Waiting;
 
 /// How often a follower checks for leadership, and a leader retries after an error.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A group without changes rests for this many rounds.
+/// An idle group rests for this many rounds, unless a write wakes it.
 const IDLE_ROUNDS: u32 = 3;
 /// The longest pause of an idle group, unless one round is longer.
 const IDLE_MAX: Duration = Duration::from_secs(30);
@@ -61,6 +62,8 @@ struct Recorder<'a> {
     through: Hlc,
     /// See [`Reached::idle_through`].
     idle_through: Hlc,
+    /// After a round that had nothing to write: the log index up to which it has looked.
+    idle_at: Option<u64>,
     /// Whether this leader has written the group's file.
     has_published: bool,
     publish_again_at: Option<Instant>,
@@ -115,6 +118,7 @@ impl Archive {
             counts: BTreeMap::new(),
             through: Hlc::ZERO,
             idle_through: Hlc::ZERO,
+            idle_at: None,
             has_published: false,
             publish_again_at: Some(Instant::now() + PUBLISH_AGAIN_AFTER),
             failures: 0,
@@ -139,28 +143,59 @@ impl<'a> Recorder<'a> {
         &self.leader.local.archive
     }
 
-    /// Does one step of archiving, and then pauses. A request for a later timestamp ends the pause, unless the recorder is backing off.
+    /// Does one step of archiving, and then rests.
     async fn go_on_and_rest(&mut self) -> Result<(), Refusal> {
+        self.idle_at = None;
         let pause = self.go_on().await?;
-        // All groups begin at multiples of the pause, so that they share a marker.
+        tokio::select! {
+            biased;
+            () = self.next_multiple_of(pause) => {}
+            () = self.asked() => {}
+            () = self.woken() => {}
+        }
+        Ok(())
+    }
+
+    /// All groups begin their rounds at multiples of the pause, so that they share a marker.
+    async fn next_multiple_of(&self, pause: Duration) {
         let past = u128::from(self.archive.cluster.now_millis())
             .checked_rem(pause.as_millis())
             .unwrap_or(0);
-        let pause = pause.saturating_sub(Duration::from_millis(u64::try_from(past).unwrap_or(0)));
+        sleep(pause.saturating_sub(Duration::from_millis(u64::try_from(past).unwrap_or(0)))).await;
+    }
+
+    /// Waits until somebody asks for a later timestamp. That does not shorten the backoff, because
+    /// the store would still be unavailable. Only a stopping cluster has no time to wait.
+    async fn asked(&self) {
+        if self.failures > 0 {
+            self.archive().writes_paused().await;
+            return sleep(BACK_OFF_MIN).await;
+        }
         let mut wanted = self.archive().wanted.subscribe();
-        let asked = async {
-            // A request does not shorten the backoff: the store would still be unavailable.
-            if self.failures > 0 || wanted.wait_for(|wanted| *wanted > self.through).await.is_err()
-            {
-                std::future::pending::<()>().await;
-            }
+        if wanted.wait_for(|wanted| *wanted > self.through).await.is_err() {
+            pending::<()>().await;
+        }
+    }
+
+    /// Waits until a write ends the rest of an idle group. Its own write waits for the next round
+    /// of the busy groups. Once another group uploads one, this group follows at once, because a
+    /// restore reaches only as far as all groups have published.
+    async fn woken(&self) {
+        let Some(idle_at) = self.idle_at else { return pending().await };
+        let mut applied = self.leader.local.replica.applied();
+        let written = async {
+            let _is_open = applied.wait_for(|applied| *applied > idle_at).await.is_ok();
+            self.next_multiple_of(self.archive.upkeep.archive_every).await;
+        };
+        let mut versions = self.archive.cluster.catalog.versions();
+        let uploaded = async {
+            let _is_open = versions.wait_for(|_| self.lags_newest_upload()).await.is_ok();
         };
         tokio::select! {
             biased;
-            () = sleep(pause) => {}
-            () = asked => {}
+            () = written => {}
+            () = uploaded => {}
         }
-        Ok(())
     }
 
     /// Begins or continues a round. Returns how long to rest afterwards, unless somebody asks for a newer timestamp.
@@ -173,7 +208,10 @@ impl<'a> Recorder<'a> {
         };
         let pause = match work.go_on(Instant::now() + SLICE).await? {
             Progress::Done => match self.end_round(closing, &mut work).await? {
-                Ok(()) if work.was_idle() => (every * IDLE_ROUNDS).min(IDLE_MAX).max(every),
+                Ok(()) if work.permit.is_none() => {
+                    self.idle_at = Some(work.upto);
+                    (every * IDLE_ROUNDS).min(IDLE_MAX).max(every)
+                }
                 Ok(()) => every,
                 Err(problem) => self.failed(&problem),
             },
@@ -223,14 +261,19 @@ impl<'a> Recorder<'a> {
 
     /// Whether a round without records writes the group's file.
     fn must_publish(&self, wanted: Hlc) -> bool {
-        let state = self.archive.cluster.catalog.current();
-        let reach = Hlc(state.store.as_ref().map_or(0, |row| row.reach));
-        state.formats.level < FormatLevel::HISTORIES
+        self.archive.cluster.catalog.current().formats.level < FormatLevel::HISTORIES
             || !self.has_published
             || self.failures > 0
             || wanted > self.through
-            || self.through.millis() < reach.millis() + PAST_CHANGES_MILLIS
+            || self.lags_newest_upload()
             || self.publish_again_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    /// Whether the group's file keeps a restore from reaching the newest change in the store.
+    fn lags_newest_upload(&self) -> bool {
+        let state = self.archive.cluster.catalog.current();
+        let reach = Hlc(state.store.as_ref().map_or(0, |row| row.reach));
+        self.through.millis() < reach.millis() + PAST_CHANGES_MILLIS
     }
 
     /// Returns the permit to write `work` into the store. The inner error is the store's.

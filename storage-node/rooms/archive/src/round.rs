@@ -44,7 +44,7 @@ pub(super) struct Work<'a> {
     archive: &'a Archive,
     leader: Leader,
     /// Records of later entries belong to the next round.
-    upto: u64,
+    pub(super) upto: u64,
     archived: ArchivedRow,
     /// Whether any of the records have to be uploaded.
     pub(super) has_records: bool,
@@ -58,8 +58,6 @@ pub(super) struct Work<'a> {
     removals: Mutex<Removals>,
     /// The store did not answer. The other partitions then need not try.
     is_away: AtomicBool,
-    /// There were records.
-    was_busy: AtomicBool,
 }
 
 /// What a command will remove.
@@ -129,7 +127,6 @@ impl<'a> Work<'a> {
             tables: BTreeMap::new(),
             removals: Mutex::default(),
             is_away: AtomicBool::new(false),
-            was_busy: AtomicBool::new(false),
         };
         if !work.finds_tables() {
             archive.cluster.catch_up(deadline).await?;
@@ -163,11 +160,6 @@ impl<'a> Work<'a> {
     /// Whether the store has failed in this round. After [`Progress::Away`], false means that only a data key is missing.
     pub(super) fn has_failed_upload(&self) -> bool {
         self.is_away.load(Ordering::Relaxed)
-    }
-
-    /// Whether there was no record.
-    pub(super) fn was_idle(&self) -> bool {
-        !self.was_busy.load(Ordering::Relaxed)
     }
 
     /// Uploads and removes records until `until`. After [`Progress::Unfinished`] or
@@ -343,7 +335,6 @@ impl<'a> Work<'a> {
     /// Queues the removal of uploaded or unneeded records. `row` is the partition's progress before
     /// this batch.
     async fn remove(&self, job: &mut Job, batch: &Batch, row: PositionRow) -> Result<(), Refusal> {
-        self.was_busy.store(true, Ordering::Relaxed);
         let id = job.place.partition.partition_id;
         let prefix = change_prefix(id.0);
         for positions in batch.positions.chunks(REMOVED_AT_ONCE) {
