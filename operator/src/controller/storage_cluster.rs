@@ -404,13 +404,18 @@ async fn bring_back(
             plan.health = Health::Recoverable { available, reason, message };
         }
         Ok(ReturningCluster { tables, warnings }) => {
-            plan.status.restore = Some(accepted(restore, &tables, observed.now));
+            let done = accepted(restore, &tables, observed.now);
+            let when = done.restored_to.as_ref().map_or_else(String::new, |second| {
+                format!(", those with point-in-time recovery to {second}")
+            });
+            plan.status.restore = Some(done);
             // From now on this is the cluster, and not the lost one.
             plan.status.cluster_id = Some(view.cluster_id.clone());
             plan.status.backup_location = location(&observed.object, &view.cluster_id, Some(view));
             let lost = tables.iter().filter(|table| table.problem.is_some()).count();
             let (all, from) = (tables.len(), &restore.location);
-            let note = format!("{} of {all} tables are being restored from {from}", all - lost);
+            let back = all - lost;
+            let note = format!("{back} of {all} tables are being restored from {from}{when}");
             let event = match lost {
                 0 => EventDraft::normal("TablesReturn", note),
                 _ => EventDraft::warning(

@@ -131,6 +131,10 @@ pub struct ClusterRestoreStatus {
     /// When the storage nodes accepted it.
     #[schemars(extend("format" = "date-time"))]
     pub accepted_at: String,
+    /// The second to which the tables with point-in-time recovery return, with all its writes. Absent if there is no such table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub restored_to: Option<String>,
     /// Number of tables that come back.
     pub tables: i64,
     /// The tables that return to a backup, because they have no point-in-time recovery or the backup is newer. Up to 100 of them.

@@ -113,6 +113,13 @@ impl FakeApi {
             .collect()
     }
 
+    /// The note of the first Event with this reason.
+    pub(crate) fn event_note(&self, reason: &str) -> Option<String> {
+        let state = self.state.lock();
+        let event = state.events.iter().find(|event| event["reason"] == reason)?;
+        event["note"].as_str().map(str::to_owned)
+    }
+
     /// The Warnings so far: the name of the object, the reason and the note.
     pub(crate) fn warnings(&self) -> Vec<[String; 3]> {
         let state = self.state.lock();

@@ -565,7 +565,13 @@ impl AdminService for FakeDatabase {
                     is_name_taken: false,
                 };
                 let warnings = vec!["the manifest of a backup is damaged".to_owned()];
-                ReturningCluster { tables: vec![table], warnings }
+                let archived = ReturningTable {
+                    table_name: "ledger".to_owned(),
+                    time: Timestamp::from_second(61).ok(),
+                    is_from_backup: false,
+                    ..table.clone()
+                };
+                ReturningCluster { tables: vec![table, archived], warnings }
             })
         })
     }

@@ -114,6 +114,9 @@ async fn all_tables_come_back_into_a_cluster_whose_volumes_were_lost() {
     assert_eq!(status["clusterId"], "cluster-2");
     assert_eq!(status["backupLocation"], "s3://bucket/cluster-2");
     assert_eq!(status["restore"]["fromBackups"][0]["tableName"], "orders");
+    assert_eq!(status["restore"]["restoredTo"], "1970-01-01T00:01:01Z");
+    let note = world.api.event_note("TablesReturn").unwrap();
+    assert!(note.ends_with("recovery to 1970-01-01T00:01:01Z"), "{note}");
 }
 
 #[tokio::test]

@@ -1569,6 +1569,10 @@ spec:
                     required:
                     - location
                     type: object
+                  restoredTo:
+                    description: The second to which the tables with point-in-time recovery return, with all its writes. Absent if there is no such table.
+                    format: date-time
+                    type: string
                   tables:
                     description: Number of tables that come back.
                     format: int64

@@ -81,9 +81,13 @@ pub fn accepted(
         let (table_name, reason) = (table.table_name.clone(), table.problem.clone()?);
         Some(LostTable { table_name, reason })
     });
+    // The storage nodes warn of an archive that ends earlier than the others.
+    let from_archives = back.clone().filter(|table| !table.is_from_backup);
+    let restored_to = from_archives.filter_map(|table| table.time).max();
     ClusterRestoreStatus {
         restore: restore.clone(),
         accepted_at: format!("{now:.0}"),
+        restored_to: restored_to.map(|time| time.to_string()),
         tables: i64::try_from(back.count()).unwrap_or(i64::MAX),
         from_backups: from_backups.take(TABLES_MAX).collect(),
         not_restored: not_restored.take(TABLES_MAX).collect(),
@@ -168,9 +172,11 @@ mod tests {
         };
         let why = Some("it had neither recovery nor a backup".to_owned());
         let lost = ReturningTable { problem: why, time: None, ..table("logs", false) };
-        let tables = [table("orders", false), table("carts", true), lost];
+        let later = ReturningTable { time: Some(Timestamp::MAX), ..table("carts", true) };
+        let tables = [table("orders", false), later, lost];
         let done = accepted(&restore("s3://b/one"), &tables, Timestamp::UNIX_EPOCH);
         assert_eq!((done.tables, done.from_backups.len()), (2, 1));
+        assert_eq!(done.restored_to.as_deref(), Some("1970-01-01T00:00:00Z"));
         assert_eq!(done.from_backups[0].table_name, "carts");
         assert_eq!(done.not_restored[0].table_name, "logs");
         cluster.status =
