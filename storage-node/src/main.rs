@@ -146,17 +146,17 @@ async fn until_stopped(options: NodeOptions, seams: Seams) -> anyhow::Result<()>
     };
     let watcher = TaskOwner::new("signals");
     signals.exit_on_next(&watcher);
-    match failure {
-        Some(_) => repairs = node.shutdown_after_failure().await,
-        None => node.shutdown().await,
-    }
+    let problem = match failure {
+        Some(failure) => {
+            repairs = node.shutdown_after_failure().await;
+            Some(anyhow::Error::from(failure))
+        }
+        None => node.shutdown().await.map(anyhow::Error::from),
+    };
     if repairs {
         return start_anew();
     }
-    match failure {
-        Some(failure) => Err(failure.into()),
-        None => Ok(()),
-    }
+    problem.map_or(Ok(()), Err)
 }
 
 /// Replaces this process by a new one with the same id and flags, so that a repair needs no supervisor. Returns only an error.

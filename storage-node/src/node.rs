@@ -2,7 +2,8 @@
 //!
 //! Start: the node validates everything and binds every port first. Then it answers its peers' questions about bootstrap.
 //! Once the volume has an identity, the engine, the groups and the cluster start, and the API begins to serve.
-//! Stop: the node says that it is not ready, accepts no more connections, hands its leaderships away, drains, flushes.
+//! Stop: the node says that it is not ready, hands its leaderships away, drains, flushes.
+//! If the cluster cannot go on without it, it keeps its leaderships and completes the archive.
 
 mod access;
 mod backups;
@@ -27,6 +28,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use stator_api::ApiMetrics;
 use stator_audit::AuditWriter;
+use stator_backups::stop::{Outlook, Shortfall};
 use stator_core::addresses::OwnAddress;
 use stator_database::{Database, DatabaseMetrics};
 use stator_engine::Engine;
@@ -62,6 +64,11 @@ use crate::error::StartError;
 
 /// How long requests in flight may take to end after the node has stopped accepting.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long after the start of its stop a node tries to complete the archive. The operator and the
+/// systemd unit kill a node after 60 seconds.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for another Region of `dev`, whose whole stop has to fit into [`DRAIN_TIMEOUT`].
+const REGION_UPLOAD_TIMEOUT: Duration = Duration::from_secs(7);
 const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const USAGE_SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -224,42 +231,66 @@ impl Node {
 
     /// Drains and stops. The node says that it is not ready, hands its leaderships away, accepts no more connections, ends
     /// the requests in flight, and flushes everything.
-    pub async fn shutdown(self) {
-        self.stop(false).await;
+    ///
+    /// Returns what the archive may lack, if the cluster stops and could not complete it.
+    pub async fn shutdown(self) -> Option<Shortfall> {
+        self.shutdown_within(UPLOAD_TIMEOUT).await
+    }
+
+    /// Stops like [`Self::shutdown`], and gives up on the archive after `upload_timeout`.
+    async fn shutdown_within(self, upload_timeout: Duration) -> Option<Shortfall> {
+        let shortfall = self.stop_serving(Some(Instant::now() + upload_timeout)).await.err();
+        self.close(false).await;
+        shortfall
     }
 
     /// Stops a node that has [`Node::failed`]. Returns whether damaged data was the cause, and a new start may repair it.
     pub async fn shutdown_after_failure(self) -> bool {
-        self.stop(true).await
+        // A full disk fails the engine, too, and the node should be back soon then.
+        let disk = self.database.get().and_then(|database| database.status.node_status().disk);
+        let is_suspect = !disk.is_some_and(|disk| disk.is_short);
+        let _uploads_nothing = self.stop_serving(None).await;
+        self.close(is_suspect).await
     }
 
-    async fn stop(self, has_failed: bool) -> bool {
-        let Self {
-            readiness, stopping, _volume, engine, repair, database, rpc, audit, tasks, ..
-        } = self;
-        // A full disk fails the engine, too, and the node should be back soon then.
-        let disk = database.get().and_then(|database| database.status.node_status().disk);
-        let is_suspect = has_failed && !disk.is_some_and(|disk| disk.is_short);
-        stopping.cancel();
-        readiness.set_not_ready("shutting down".to_owned());
+    /// Ends the requests of clients, while this node still votes and answers its peers.
+    /// If the cluster stops, completes the archive by `upload_by`. A failed node passes `None`.
+    async fn stop_serving(&self, mut upload_by: Option<Instant>) -> Result<(), Shortfall> {
+        self.stopping.cancel();
+        self.readiness.set_not_ready("shutting down".to_owned());
+        let drain_clients = async || {
+            report("clients", self.tasks.clients.clone().shutdown(DRAIN_TIMEOUT).await.overdue);
+        };
+        let Some(database) = self.database.get() else {
+            drain_clients().await;
+            return Ok(());
+        };
+        // Now, because all nodes may be stopping, and again after the last request.
         let mut save_within = USAGE_SAVE_TIMEOUT;
-        if let Some(database) = database.get() {
-            // Now, because all nodes may be stopping, and again after the last request.
-            if !database.usage.save(Instant::now() + save_within).await {
-                save_within /= 5;
-            }
+        if !database.usage.save(Instant::now() + save_within).await {
+            save_within /= 5;
+        }
+        if upload_by.is_none() || database.backups.begin_stop().await == Outlook::Continues {
+            upload_by = None;
+            database.backups.end_stop();
             let moved = database.health.drain_leaders().await;
             tracing::info!(moved, "leaderships handed over");
         }
-        report("clients", tasks.clients.shutdown(DRAIN_TIMEOUT).await.overdue);
-        if let Some(database) = database.get()
-            && !database.usage.save(Instant::now() + save_within).await
-        {
+        drain_clients().await;
+        if !database.usage.save(Instant::now() + save_within).await {
             tracing::warn!("the latest usage of tables is lost, because the catalog has no leader");
         }
-        if let Some(database) = database.get() {
-            database.cluster.engine.budget().lift();
+        database.cluster.engine.budget().lift();
+        match upload_by {
+            Some(deadline) => database.backups.complete_archive(deadline).await,
+            None => Ok(()),
         }
+    }
+
+    /// Ends the background work and the groups, and flushes. Returns whether a new start may repair
+    /// damaged data. With `is_suspect`, it first examines the engine for damage.
+    async fn close(self, is_suspect: bool) -> bool {
+        let Self { _volume, engine, repair, database, rpc, audit, tasks, .. } = self;
         report("node", tasks.node.shutdown(DRAIN_TIMEOUT).await.overdue);
         audit.shutdown(AUDIT_FLUSH_TIMEOUT).await;
         if let Some(replication) = rpc.stop() {

@@ -175,6 +175,11 @@ pub enum DataRequest {
     Stamped(Stamp),
     /// Make an answer final, as the leader of the group.
     Finalize(FinalizeMessage),
+    /// Admit no write for a while, because the cluster stops.
+    PauseWrites {
+        /// The length of the pause.
+        millis: u32,
+    },
 }
 
 /// The answer of another node.

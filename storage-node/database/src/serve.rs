@@ -80,6 +80,9 @@ impl Database {
             DataRequest::DrainLeaders => {
                 Ok(DataAnswer::Drained { moved_leaders: health.drain_leaders().await })
             }
+            DataRequest::PauseWrites { millis } => {
+                self.archive.pause_writes(deadline_in(millis)).await.map(done)
+            }
             DataRequest::YieldLeader { group, to } => {
                 health.yield_leader(group, to).await;
                 Ok(DataAnswer::Done)

@@ -10,5 +10,6 @@ mod restore_cluster;
 pub(crate) mod restored_as_of;
 mod second_store;
 mod settings;
+mod stops;
 pub(crate) mod store_faults;
 pub(crate) mod versions;

@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::volume::Volume;
-use super::{DataDir, Node, NodeOptions, Seams};
+use super::{DataDir, Node, NodeOptions, REGION_UPLOAD_TIMEOUT, Seams};
 use crate::error::StartError;
 
 /// More than DynamoDB has. Each Region costs threads, memory and 32 MiB of disk.
@@ -322,6 +322,8 @@ fn run(
         }
         // Takes the handle back, because the node waits until nobody has one.
         tell.send_replace(Some(Err(STOPPED.to_owned())));
-        node.shutdown().await;
+        if let Some(shortfall) = node.shutdown_within(REGION_UPLOAD_TIMEOUT).await {
+            tracing::error!(region, "{shortfall}");
+        }
     })
 }

@@ -35,6 +35,7 @@ mod restart;
 mod rollback;
 mod scrub;
 mod small_disk;
+mod stops;
 mod streams;
 mod throughput;
 mod tls;

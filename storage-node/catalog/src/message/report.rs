@@ -53,6 +53,20 @@ pub struct NodeReport {
     pub backup_store: StoreReport,
     /// Whether the cluster can back up. Only the leader of the meta group knows.
     pub backups: Option<BackupStoreStatus>,
+    /// How far the node is in a planned stop. Release 0.5 does not report it.
+    pub stop: StopPhase,
+}
+
+/// How far a node is in a planned stop.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopPhase {
+    /// The node has not begun to stop.
+    #[default]
+    Running,
+    /// The node stops, and may need the votes of the others to complete the archive.
+    Stopping,
+    /// The node is about to exit, and needs no other node.
+    Exiting,
 }
 
 /// What a node tells the others about its health and theirs, to detect gray failures.

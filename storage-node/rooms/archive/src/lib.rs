@@ -33,6 +33,9 @@
 //! up to a limit. Beyond it the leader drops those of the largest partitions ([`overflow`]) and notes the *gap*: the timestamp up to
 //! which the partition's changes are in the store. The table's *span* ends there. The archive heals when the table begins another span.
 //!
+//! Before a planned stop takes the majority from a group, the cluster pauses its writes and uploads
+//! what waits (`stop.rs`, and `storage-node/rooms/backups/src/stop.rs`).
+//!
 //! [`progress`] reports archive progress to other rooms. [`partition_copy`] and [`copier`] copy the items of
 //! a partition.
 
@@ -50,6 +53,7 @@ mod recorder;
 mod round;
 mod rows;
 mod running_copies;
+mod stop;
 pub mod store_state;
 mod uploads;
 

@@ -354,6 +354,21 @@ fn needs_archive_if(state: &CatalogState, table: &Table, is_recorded_for_backup:
         })
 }
 
+/// Whether the table has point-in-time recovery, or is about to get it by the cluster's `default`.
+pub(super) fn expects_recovery(state: &CatalogState, table: &Table, default: Option<u32>) -> bool {
+    needs_archive_if(state, table, false) || lacks_default(table, state, default)
+}
+
+/// Whether the store has the table's present settings, and a copy to which its changes apply.
+pub(super) fn has_base_in_store(state: &CatalogState, table: &Table) -> bool {
+    let archive = state.archives.get(&table.row.table_id).map(|row| &**row);
+    let Some(span) = archive.and_then(ArchiveRow::open_span) else { return false };
+    let Some((_, since_millis)) = recovery_of(state, table) else { return false };
+    archive_is_as_needed(table, archive, true)
+        && span.settings_hash == settings_hash(table, state)
+        && copies_since(span, since_millis).next().is_some()
+}
+
 /// Whether a backup that is being made needs the changes of the table.
 pub(super) fn is_recorded_for_backup(state: &CatalogState, table_id: TableId) -> bool {
     recorded_for_backups(state).any(|id| id == table_id)

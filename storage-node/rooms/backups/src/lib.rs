@@ -33,6 +33,7 @@
 //! | [`delegation`] | spread the parts of a restore or import over the nodes |
 //! | `comparison` | verify a restored table against its source files |
 //! | `request`, `describe` | handle client requests, and describe backups |
+//! | [`stop`] | complete the archive before a planned stop |
 //! | `restore_cluster` | restore all tables of a lost cluster |
 //! | [`origin`] | record whose folder this is, and list the folders of other clusters |
 //! | `identities` | save users, roles and policies for `restore_cluster` |
@@ -66,6 +67,7 @@ pub mod retry;
 pub mod schedule;
 pub mod second_store;
 pub mod source;
+pub mod stop;
 mod store_work;
 mod stores;
 mod table_copy;
@@ -75,7 +77,9 @@ pub mod window;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use stator_archive::Archive;
+use stator_catalog::message::report::StopPhase;
 use stator_core::Cluster;
 use stator_core::options::StoreTiming;
 use stator_core::room::Room;
@@ -103,6 +107,7 @@ pub struct Backups {
     schedule: Option<BackupSchedule>,
     /// A directory for temporary files.
     scratch: PathBuf,
+    stop_phase: Mutex<StopPhase>,
     /// The room that runs exports, imports and bulk puts. The reference is weak, because that room holds this one.
     transfers: OnceLock<Weak<dyn TransferJobs>>,
     /// The metrics of backups, mirrors and transfers.
@@ -157,6 +162,7 @@ impl Backups {
             recovery_days: options.recovery_days,
             schedule: options.schedule,
             scratch: options.scratch,
+            stop_phase: Mutex::default(),
             transfers: OnceLock::new(),
             metrics,
         })

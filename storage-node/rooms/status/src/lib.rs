@@ -209,6 +209,7 @@ impl Status {
             master_keys: self.cluster.catalog.key_source().ids_in_file(),
             backup_store: self.archive.store_state.report(),
             backups: self.backups.backups_as_leader(),
+            stop: self.backups.stop_phase(),
         }
     }
 
