@@ -160,12 +160,12 @@ async fn one_full_disk_of_two_that_answer_refuses_data_on_every_node() {
         .await;
         assert!(rig.client.get_item(rig.cluster.nodes[node].api, TABLE, &pk(0)).await.is_object());
     }
-    rig.client.delete_item(rig.cluster.nodes[0].api, TABLE, &pk(0)).await;
     std::fs::remove_file(foreign).unwrap();
     eventually("taking data again", || async {
         rig.try_put(0, &put(TABLE, 1, 1_000)).await.is_ok()
     })
     .await;
+    rig.client.delete_item(rig.cluster.nodes[0].api, TABLE, &pk(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
