@@ -46,7 +46,13 @@ pub enum FileError {
 
 impl Fault {
     pub(crate) fn new(text: impl Into<String>) -> Fault {
-        Fault { text: text.into(), remedy: None, hides_rows: false }
+        /// A parser's message may quote a whole row, and callers keep the faults of many rows.
+        const CHARACTERS_MAX: usize = 2_000;
+        let mut text = text.into();
+        if let Some((end, _)) = text.char_indices().nth(CHARACTERS_MAX) {
+            text = format!("{}…", text.get(..end).unwrap_or_default());
+        }
+        Fault { text, remedy: None, hides_rows: false }
     }
 
     /// Whether the reader has also skipped text that may have further rows.

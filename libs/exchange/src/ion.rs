@@ -1,6 +1,7 @@
 //! Amazon Ion in its text form, as exports have it and imports take it.
 
 mod extent;
+mod node;
 mod rows;
 mod value;
 mod write;

@@ -2,9 +2,10 @@
 //!
 //! [`read()`] turns any of them into rows, each with an item or the reason why it has none. [`export`] writes what
 //! ExportTableToPointInTime leaves in a bucket, and [`CsvWriter`] and [`write_plain_item`] write files for people.
-//! The crate knows neither tables on a server nor where a file lies. No input makes it panic, and a row has a limit:
-//! [`ROW_BYTES_MAX`].
+//! The crate knows neither tables on a server nor where a file lies. No input makes it panic.
+//! A row has two limits: [`ROW_BYTES_MAX`] for its text, and a [`RowBudget`] for its values.
 
+mod budget;
 mod compression;
 mod csv;
 pub mod export;
@@ -17,10 +18,14 @@ mod recovery;
 mod table_keys;
 mod window;
 
+pub use budget::{ROW_MEMORY_BYTES, RowBudget, TooLarge};
 pub use compression::{Compression, check_compressed};
 pub use csv::{ColumnType, Columns, CsvOptions, CsvStyle, CsvWriter};
 pub use fault::{Fault, FileError, Remedy};
-pub use json::{parse_plain_value, write_plain_item, write_plain_value};
+pub use json::{
+    parse_plain_value, parse_plain_value_within, parse_typed_item, write_plain_item,
+    write_plain_value,
+};
 pub use put_condition::PutCondition;
 pub use read::{Format, ReadOptions, Row, Rows, read};
 pub use table_keys::TableKeys;

@@ -92,8 +92,8 @@ pub(crate) trait RowReader {
     }
 }
 
-/// Begins to read a file of items for a table. Memory stays within a small multiple of [`ROW_BYTES_MAX`](crate::ROW_BYTES_MAX),
-/// and far below it if the rows are short.
+/// Begins to read a file of items for a table. It holds the text and the values of one row at a
+/// time, and leaves out a row that exceeds its [`RowBudget`](crate::RowBudget).
 ///
 /// # Errors
 /// The source fails, the file is something else than `options` say, or the first line of a CSV file does not name the columns.

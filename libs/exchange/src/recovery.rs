@@ -1,7 +1,7 @@
 //! Where to go on behind a value that breaks off.
 
 use crate::fault::Fault;
-use crate::window::Window;
+use crate::window::{ROW_BYTES_MAX, Window};
 
 /// Skips the broken value at the beginning of the window, to the next line on which another one can begin. Says whether that line
 /// belongs to nothing around the broken value. If the skipped text may have had further rows, it adds that to `fault`.
@@ -33,14 +33,15 @@ pub(crate) fn skip_broken(window: &mut Window<'_>, is_in_list: bool, fault: &mut
     }
 }
 
-/// The first character of the line that is no blank, and the blanks before it.
+/// The first character of the line that is no blank, and the blanks before it. `None` at the end of
+/// the file, and after more blanks than a row may have.
 fn line_start(window: &mut Window<'_>) -> Option<(usize, u8)> {
     loop {
         let mut characters = window.rest().iter().copied().enumerate();
         if let Some(found) = characters.find(|(_, byte)| !matches!(byte, b' ' | b'\t')) {
             return Some(found);
         }
-        if !window.read_more() {
+        if window.rest().len() >= ROW_BYTES_MAX || !window.read_more() {
             return None;
         }
     }

@@ -98,15 +98,16 @@ impl<'s> Window<'s> {
 
     /// Reads more behind the window. `false` if there is no more.
     ///
-    /// Each time it reads at least as much as the window has. So a row that is scanned anew each time costs no more than twice its
-    /// length.
+    /// Each time it reads as much as the window has, up to the longest row. So a row that is
+    /// scanned anew each time costs no more than twice its length.
     pub(crate) fn read_more(&mut self) -> bool {
         let Some(source) = &mut self.source else { return false };
         self.bytes.drain(..self.start);
         self.start = 0;
         let before = self.bytes.len();
-        let wanted = before.max(std::mem::replace(&mut self.read_bytes, CHUNK_BYTES));
-        self.bytes.reserve(wanted);
+        let least = std::mem::replace(&mut self.read_bytes, CHUNK_BYTES);
+        let wanted = before.min(ROW_BYTES_MAX.saturating_sub(before)).max(least);
+        self.bytes.reserve_exact(wanted);
         let mut chunk = source.take(u64::try_from(wanted).unwrap_or(u64::MAX));
         match chunk.read_to_end(&mut self.bytes) {
             Ok(count) if count == wanted => {}

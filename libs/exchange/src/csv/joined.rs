@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::header::Layout;
 use super::types::infer;
+use crate::budget::RowBudget;
 use crate::table_keys::TableKeys;
 
 /// The header of a file's first part, to compare later lines with.
@@ -91,7 +92,8 @@ impl FirstHeader {
         if values.len() < 2 || (has_delimiter && self.is_repeated_by(&header)) {
             return false;
         }
-        let could_be_names = || values.iter().all(|value| infer(value).is_none());
+        let could_be_names =
+            || values.iter().all(|value| infer(value, &mut RowBudget::default()).is_none());
         self.known_names(&header).is_some_and(|known| known > 1 || could_be_names())
     }
 

@@ -6,6 +6,7 @@ use stator_model::AttributeValue;
 
 use super::header::Layout;
 use super::types::{infer, resembles_number};
+use crate::budget::RowBudget;
 use crate::fault::{Fault, Remedy, listed, shown};
 
 /// What the notices report.
@@ -75,8 +76,13 @@ impl Seen {
 
 impl SeenValues {
     /// Returns the value of a cell in this column, and records what it looks like.
-    pub(super) fn untyped(&mut self, text: Cow<'_, str>, infers: bool) -> AttributeValue {
-        let inferred = if infers || !self.other_types { infer(&text) } else { None };
+    pub(super) fn untyped(
+        &mut self,
+        text: Cow<'_, str>,
+        infers: bool,
+        budget: &mut RowBudget,
+    ) -> AttributeValue {
+        let inferred = if infers || !self.other_types { infer(&text, budget) } else { None };
         self.other_types |= inferred.is_some();
         self.strings |= inferred.is_none();
         self.doubtful_numbers |= infers && inferred.is_none() && resembles_number(&text);

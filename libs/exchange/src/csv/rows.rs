@@ -12,6 +12,7 @@ use super::joined::{FirstHeader, Likeness};
 use super::notices::{Seen, SeenValues};
 use super::split::{CELLS_MAX, Cell, Quotes, Split, split};
 use super::{ColumnType, CsvOptions};
+use crate::budget::RowBudget;
 use crate::fault::{Fault, FileError, Remedy, shown};
 use crate::read::{Row, RowReader};
 use crate::table_keys::TableKeys;
@@ -205,6 +206,7 @@ impl<'s> CsvRows<'s> {
 
     fn attributes(&self, text: &str, seen: &mut [SeenValues]) -> Result<Item, Fault> {
         let mut item = Item::new();
+        let mut budget = RowBudget::default();
         for (at, ((column, cell), seen)) in
             self.layout.columns.iter().zip(&self.cells).zip(seen).enumerate()
         {
@@ -224,10 +226,11 @@ impl<'s> CsvRows<'s> {
                 )));
             }
             let value = match column.key_type.map(ColumnType::Scalar).or(column.given_type) {
-                Some(column_type) => typed(column, column_type, &value)?,
-                None => Some(seen.untyped(value, self.options.infer_types)),
+                Some(column_type) => typed(column, column_type, &value, &mut budget)?,
+                None => Some(seen.untyped(value, self.options.infer_types, &mut budget)),
             };
             if let Some(value) = value {
+                budget.charge(&value)?;
                 item.insert(column.name.clone(), value);
             }
         }
@@ -323,11 +326,14 @@ fn typed(
     column: &Column,
     column_type: ColumnType,
     text: &str,
+    budget: &mut RowBudget,
 ) -> Result<Option<AttributeValue>, Fault> {
     if column_type != ColumnType::Scalar(ScalarType::S) && text.trim().is_empty() {
         return Ok(None);
     }
-    column_type.parse(text).map(Some).map_err(|why| {
+    let parsed = column_type.parse_within(text, budget);
+    budget.verdict()?;
+    parsed.map(Some).map_err(|why| {
         let role = if column.key_type.is_some() { "key" } else { "column" };
         Fault::new(format!(
             "the value {} of the {role} {} {why}",

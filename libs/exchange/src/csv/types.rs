@@ -4,10 +4,11 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde_json::{Value, json};
+use stator_model::json::{write_list, write_text};
 use stator_model::{AttributeValue, Number, NumberError, ScalarType};
 
-use crate::json::{parse_plain_value, strictly_typed, write_plain_value};
+use crate::budget::RowBudget;
+use crate::json::{parse_plain_value_within, strictly_typed};
 
 /// The type of all values of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +53,19 @@ impl ColumnType {
     /// # Errors
     /// The end of a sentence about the value: "is not a number".
     pub fn parse(self, text: &str) -> Result<AttributeValue, String> {
+        self.parse_within(text, &mut RowBudget::default())
+    }
+
+    /// As [`Self::parse`], for a value that must fit what is left of a row's budget. It does not
+    /// charge the value.
+    ///
+    /// # Errors
+    /// As [`Self::parse`]. [`RowBudget::verdict`] tells whether the budget was the cause.
+    pub fn parse_within(
+        self,
+        text: &str,
+        budget: &mut RowBudget,
+    ) -> Result<AttributeValue, String> {
         let trimmed = text.trim();
         let (value, expected) = match self {
             Self::Scalar(ScalarType::S) => return Ok(AttributeValue::string(text)),
@@ -60,23 +74,25 @@ impl ColumnType {
                 (BASE64.decode(trimmed).ok().map(|bytes| AttributeValue::B(bytes.into())), "base64")
             }
             Self::Set(members) => {
-                (set(trimmed, members), "a JSON list of distinct members of the set's type")
+                (set(trimmed, members, budget), "a JSON list of distinct members of the set's type")
             }
             Self::Bool => (boolean(trimmed), "true or false"),
-            Self::List => (document(trimmed, "L"), "a JSON list"),
-            Self::Map => (document(trimmed, "M"), "a JSON object"),
-            Self::Json => (parse_plain_value(trimmed).ok(), "JSON"),
+            Self::List => (document(trimmed, "L", budget), "a JSON list"),
+            Self::Map => (document(trimmed, "M", budget), "a JSON object"),
+            Self::Json => (parse_plain_value_within(trimmed, budget).ok(), "JSON"),
         };
         value.ok_or_else(|| format!("is not {expected}"))
     }
 }
 
 /// The value that the text looks like. `None` for a string.
-pub(super) fn infer(text: &str) -> Option<AttributeValue> {
+pub(super) fn infer(text: &str, budget: &mut RowBudget) -> Option<AttributeValue> {
     match text.as_bytes().first()? {
-        b'[' => document(text, "L"),
-        b'{' if text.starts_with("{\"") => document(text, "M").or_else(|| set(text, ScalarType::S)),
-        b'{' => document(text, "M").or_else(|| set(text, ScalarType::N)),
+        b'[' => document(text, "L", budget),
+        b'{' if text.starts_with("{\"") => {
+            document(text, "M", budget).or_else(|| set(text, ScalarType::S, budget))
+        }
+        b'{' => document(text, "M", budget).or_else(|| set(text, ScalarType::N, budget)),
         b'-' | b'0'..=b'9' if is_decimal(text) || is_scientific(text) => number(text).ok(),
         _ if text == "null" => Some(AttributeValue::Null),
         _ => boolean(text),
@@ -128,26 +144,28 @@ fn boolean(text: &str) -> Option<AttributeValue> {
     (is_true || text.eq_ignore_ascii_case("false")).then_some(AttributeValue::Bool(is_true))
 }
 
-fn document(text: &str, type_name: &str) -> Option<AttributeValue> {
-    let value = strictly_typed(type_name, text).or_else(|| parse_plain_value(text).ok())?;
+fn document(text: &str, type_name: &str, budget: &mut RowBudget) -> Option<AttributeValue> {
+    let value = strictly_typed(type_name, text, budget)
+        .or_else(|| parse_plain_value_within(text, budget).ok())?;
     (value.type_name() == type_name).then_some(value)
 }
 
-fn set(text: &str, member_type: ScalarType) -> Option<AttributeValue> {
+fn set(text: &str, member_type: ScalarType, budget: &mut RowBudget) -> Option<AttributeValue> {
     let inside = |open, close| text.strip_prefix(open)?.strip_suffix(close);
     let inside = inside('[', ']').or_else(|| inside('{', '}'))?;
-    let AttributeValue::L(members) = document(&format!("[{inside}]"), "L")? else { return None };
-    let member = |value: &AttributeValue| match value {
-        AttributeValue::S(text) => Some(json!(text)),
-        other if member_type.matches(other) => {
-            let mut plain = Vec::new();
-            write_plain_value(other, &mut plain);
-            Some(json!(String::from_utf8_lossy(&plain).trim_matches('"')))
-        }
+    let AttributeValue::L(members) = document(&format!("[{inside}]"), "L", budget)? else {
+        return None;
+    };
+    let member = |value| match value {
+        AttributeValue::S(text) => Some(text),
+        AttributeValue::N(number) if member_type == ScalarType::N => Some(number.to_string()),
+        AttributeValue::B(bytes) if member_type == ScalarType::B => Some(BASE64.encode(bytes)),
         _ => None,
     };
-    let members: Value = members.iter().map(member).collect::<Option<_>>()?;
-    strictly_typed(&format!("{}S", member_type.as_str()), &members.to_string())
+    let texts: Vec<String> = members.into_iter().map(member).collect::<Option<_>>()?;
+    let mut json = Vec::new();
+    write_list(texts, &mut json, |text, out| write_text(&text, out));
+    strictly_typed(&format!("{}S", member_type.as_str()), str::from_utf8(&json).ok()?, budget)
 }
 
 #[cfg(test)]
@@ -155,6 +173,10 @@ mod tests {
     use stator_model::json::write_value;
 
     use super::*;
+
+    fn infer(text: &str) -> Option<AttributeValue> {
+        super::infer(text, &mut RowBudget::default())
+    }
 
     fn wire(value: AttributeValue) -> String {
         let mut json = Vec::new();

@@ -1,6 +1,6 @@
 //! Finds where a value in Ion text ends, without reading it.
 
-use memchr::{memchr2, memmem};
+use memchr::{memchr2, memchr3, memmem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
@@ -26,36 +26,17 @@ pub(super) fn extent(text: &[u8]) -> Extent {
     while let Some(&byte) = text.get(at) {
         let rest = text.get(at..).unwrap_or_default();
         digits = if byte.is_ascii_digit() || byte == b'_' { digits + 1 } else { 0 };
-        let length = match byte {
-            b'{' if rest.starts_with(b"{{") => memmem::find(rest, b"}}").map(|end| end + 2),
-            b'{' | b'[' | b'(' => {
-                depth += 1;
-                Some(1)
-            }
-            b'}' | b']' | b')' => {
-                depth = depth.saturating_sub(1);
-                if depth == 0 {
-                    return Extent::Ends(at + 1);
-                }
-                Some(1)
-            }
-            b'\'' if rest.starts_with(b"'''") => {
-                memmem::find(rest.get(3..).unwrap_or_default(), b"'''").map(|end| end + 6)
-            }
-            b'"' | b'\'' => match quoted_length(rest, byte) {
-                Some(0) => return Extent::Broken(at, "a text does not end on its line"),
-                length => length,
-            },
-            b'/' if rest.starts_with(b"//") => memchr2(b'\n', b'\r', rest),
-            b'/' if rest.starts_with(b"/*") => comment_length(rest),
-            b'$' if rest.starts_with(b"$ion_1_0") => {
-                return Extent::Broken(at, "the next item begins before this one has ended");
-            }
-            _ => Some(1),
+        let length = match token(rest) {
+            Extent::Ends(length) => length,
+            Extent::Open => return Extent::Open,
+            Extent::Broken(_, why) => return Extent::Broken(at, why),
         };
-        match length {
-            Some(length) => at += length,
-            None => return Extent::Open,
+        at += length;
+        match (byte, length) {
+            (b'{' | b'[' | b'(', 1) => depth += 1,
+            (b'}' | b']' | b')', _) if depth <= 1 => return Extent::Ends(at),
+            (b'}' | b']' | b')', _) => depth -= 1,
+            _ => {}
         }
         if depth > DEPTH_MAX {
             return Extent::Broken(at, "the item has too many levels");
@@ -65,6 +46,56 @@ pub(super) fn extent(text: &[u8]) -> Extent {
         }
     }
     Extent::Open
+}
+
+/// Measures the text in quotes, comment, blob or clob at the beginning of `text`. Any other byte is
+/// a token of its own.
+pub(super) fn token(text: &[u8]) -> Extent {
+    let length = match text {
+        [b'{', b'{', ..] => lob_length(text),
+        [b'\'', b'\'', b'\'', ..] => long_quoted_length(text),
+        [quote @ (b'"' | b'\''), ..] => quoted_length(text, *quote),
+        [b'/', b'/', ..] => memchr2(b'\n', b'\r', text),
+        [b'/', b'*', ..] => comment_length(text),
+        [b'$', ..] if text.starts_with(b"$ion_1_0") => {
+            return Extent::Broken(0, "the next item begins before this one has ended");
+        }
+        _ => Some(1),
+    };
+    match length {
+        Some(0) => Extent::Broken(0, "a text does not end on its line"),
+        Some(length) => Extent::Ends(length),
+        None => Extent::Open,
+    }
+}
+
+/// As [`quoted_length`], for a blob or clob. The quotes of a clob may have brackets in them.
+fn lob_length(text: &[u8]) -> Option<usize> {
+    let mut at = 2;
+    loop {
+        at += memchr3(b'}', b'"', b'\'', text.get(at..)?)?;
+        match text.get(at..)? {
+            [b'}', b'}', ..] => return Some(at + 2),
+            rest => match token(rest) {
+                Extent::Ends(length) => at += length,
+                Extent::Open => return None,
+                Extent::Broken(..) => return Some(0),
+            },
+        }
+    }
+}
+
+/// The length of a text in three quotes. `None` if there is more to read.
+fn long_quoted_length(text: &[u8]) -> Option<usize> {
+    let mut at = 3;
+    loop {
+        at += memchr2(b'\'', b'\\', text.get(at..)?)?;
+        match text.get(at..)? {
+            [b'\'', b'\'', b'\'', ..] => return Some(at + 3),
+            [b'\\', ..] => at += 2,
+            _ => at += 1,
+        }
+    }
 }
 
 /// The length of a comment that begins with `/*`. `None` if there is more to read.
@@ -97,6 +128,7 @@ mod tests {
             "{}",
             "{a:[1.,{b:\"}\\\"]\"}],'}':'''x' }\n''' '''''',c:{{aGk//}Q==}} // }\n /* } */ }",
             "[{a:1.}]",
+            r#"{a:'''\''' }''',b:{{"}}"}}}"#,
         ] {
             assert_eq!(extent(format!("{value} }} ]").as_bytes()), Extent::Ends(value.len()));
             for end in 0..value.len() {

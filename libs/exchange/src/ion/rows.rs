@@ -146,8 +146,9 @@ impl RowReader for IonRows<'_> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use stator_model::json::item_to_json;
+    use stator_model::json::{item_to_json, parse_item};
 
+    use super::read_item;
     use crate::table_keys::tests::keys;
     use crate::{Format, ReadOptions, Row, read};
 
@@ -188,6 +189,26 @@ mod tests {
             file.replace_range(at.min(end)..end, &with);
             let rows = read(file.as_bytes(), &keys(), ReadOptions::new(Format::Ion)).unwrap();
             prop_assert!(rows.count() <= file.len());
+        }
+    }
+
+    #[test]
+    fn a_long_row_is_read_in_pieces_as_a_short_one_is_read_whole() {
+        let members = |member: &dyn Fn(usize) -> String, between: &str| {
+            Vec::from_iter((0..4_000).map(member)).join(between)
+        };
+        let numbers = members(&|at| format!("{at}."), ", /* é,] */ ");
+        let fields = members(&|at| format!("'f,{at:04}':\"é]\""), ", // },\n");
+        let file = format!("{{Item:{{a:$dynamodb_NS::[{numbers},],b:[1,{{{fields},}} ,2],c:3}}}}");
+        let item = read_item(file.as_bytes()).unwrap();
+        let numbers = members(&|at| format!("\"{at}\""), ",");
+        let fields = members(&|at| format!(r#""f,{at:04}":{{"S":"é]"}}"#), ",");
+        let b = format!(r#"{{"L":[{{"N":"1"}},{{"M":{{{fields}}}}},{{"N":"2"}}]}}"#);
+        let json = format!(r#"{{"a":{{"NS":[{numbers}]}},"b":{b},"c":{{"N":"3"}}}}"#);
+        assert!(item == parse_item(json.as_bytes()).unwrap());
+        for broken in [file.replace("} ,2]", "} 2]"), file.replace("3000.,", "3000.,,")] {
+            let fault = read_item(broken.as_bytes()).unwrap_err().to_string();
+            assert!(fault.contains("this is not Ion"), "{fault}");
         }
     }
 

@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use ion_rs::{Element, Sequence, Struct, Symbol, Value};
+use ion_rs::{Symbol, Value};
 use memchr::memmem;
 use stator_model::Item;
-use stator_model::json::{Object, parse_item, write_list, write_text};
+use stator_model::json::{Object, write_text};
 
+use super::extent::{Extent, extent};
+use super::node::Node;
+use crate::budget::{RowBudget, TooLarge};
 use crate::fault::{Fault, shown};
+use crate::json::parse_typed_item;
 use crate::put_condition::PutCondition;
 
 /// Reads an item from a struct: `{Item:{…}}`, a line of an incremental export, or an item that stands alone.
@@ -18,69 +22,69 @@ use crate::put_condition::PutCondition;
 /// The text is not Ion, or has no item.
 pub(super) fn read_item(text: &[u8]) -> Result<Item, Fault> {
     let text = std::str::from_utf8(text).map_err(|error| Fault::not_utf8(text, error))?;
-    let element =
-        Element::read_one(text).map_err(|error| Fault::new(format!("this is not Ion: {error}")))?;
-    let outer = element.as_struct().ok_or_else(|| Fault::new("an item must be a struct"))?;
-    let is_wrapped = outer.len() == 1 || outer.get(EXPRESSION).is_some();
-    let member = |name: &str| outer.get(name).and_then(Element::as_struct).filter(|_| is_wrapped);
-    let item = match (member("Item"), member("Record")) {
-        (Some(item), _) => item,
-        (None, Some(record)) => {
-            record.get("NewImage").and_then(Element::as_struct).ok_or_else(|| {
-                Fault::new("this record deletes an item, and an import only puts items")
-            })?
-        }
-        (None, None) => outer,
-    };
-    // The rules for values are those of requests, so the parser for requests checks them.
-    let mut json = Vec::with_capacity(text.len() * 2);
-    write_members(item, &mut json)?;
-    parse_item(&json).map_err(Fault::refused)
+    let outer = Node::of_struct(text)?;
+    let mut fields = 0;
+    let mut has_condition = false;
+    let mut budget = RowBudget::default();
+    outer.for_each(|name, _| {
+        fields += 1;
+        has_condition |= name.and_then(Symbol::text) == Some(EXPRESSION);
+        Ok(budget.charge_value()?)
+    })?;
+    if fields != 1 && !has_condition {
+        return item_of(&outer);
+    }
+    if let Some(item) = outer.struct_field("Item")? {
+        return item_of(&item);
+    }
+    let Some(record) = outer.struct_field("Record")? else { return item_of(&outer) };
+    let deletion = || Fault::new("this record deletes an item, and an import only puts items");
+    item_of(&record.struct_field("NewImage")?.ok_or_else(deletion)?)
 }
 
-fn write_members(members: &Struct, out: &mut Vec<u8>) -> Result<(), Fault> {
+/// Reads the fields of a struct as attributes.
+fn item_of(fields: &Node<'_>) -> Result<Item, Fault> {
+    // The rules for values are those of requests, so the parser for requests checks them.
+    let mut json = Vec::new();
+    write_members(fields, &mut json, &mut RowBudget::default())?;
+    parse_typed_item(&json)
+}
+
+fn write_members(
+    members: &Node<'_>,
+    out: &mut Vec<u8>,
+    budget: &mut RowBudget,
+) -> Result<(), Fault> {
     let mut object = Object::begin(out);
-    for (name, value) in members.fields() {
-        let name = name.text().ok_or_else(|| Fault::new("a field has a number for its name"))?;
-        write_value(value, object.member(name))
-            .map_err(|fault| Fault::new(format!("{}: {fault}", shown(name))))?;
-    }
+    members.for_each(|name, value| {
+        let name = name.and_then(Symbol::text);
+        let name = name.ok_or_else(|| Fault::new("a field has a number for its name"))?;
+        budget.charge_token(name.len())?;
+        write_value(&value, object.member(name), budget).map_err(|fault| {
+            let is_of_row = fault == TooLarge.into();
+            if is_of_row { fault } else { Fault::new(format!("{}: {fault}", shown(name))) }
+        })
+    })?;
     object.end();
     Ok(())
 }
 
 /// Appends a value as DynamoDB JSON.
-fn write_value(element: &Element, out: &mut Vec<u8>) -> Result<(), Fault> {
+fn write_value(node: &Node<'_>, out: &mut Vec<u8>, budget: &mut RowBudget) -> Result<(), Fault> {
+    budget.charge_value()?;
     out.push(b'{');
-    match element.value() {
+    match node.element.value() {
         Value::Null(_) => out.extend_from_slice(b"\"NULL\":true"),
         Value::Bool(true) => out.extend_from_slice(b"\"BOOL\":true"),
         Value::Bool(false) => out.extend_from_slice(b"\"BOOL\":false"),
-        Value::Struct(members) => {
+        Value::Struct(_) => {
             out.extend_from_slice(b"\"M\":");
-            write_members(members, out)?;
+            write_members(node, out, budget)?;
         }
-        Value::List(members) => {
-            let set = ["SS", "NS", "BS"].into_iter().find(|set| {
-                element.annotations().first().and_then(|name| name.strip_prefix("$dynamodb_"))
-                    == Some(*set)
-            });
-            match set {
-                Some(set) => write_set(members, set, out)?,
-                None => {
-                    out.extend_from_slice(b"\"L\":");
-                    let mut outcome = Ok(());
-                    write_list(members.elements(), out, |member, out| {
-                        if outcome.is_ok() {
-                            outcome = write_value(member, out);
-                        }
-                    });
-                    outcome?;
-                }
-            }
-        }
+        Value::List(_) => write_list(node, out, budget)?,
         scalar => {
             let (kind, text) = scalar_text(scalar)?;
+            budget.charge_token(text.len())?;
             write_text(kind, out);
             out.push(b':');
             write_text(&text, out);
@@ -90,18 +94,29 @@ fn write_value(element: &Element, out: &mut Vec<u8>) -> Result<(), Fault> {
     Ok(())
 }
 
-fn write_set(members: &Sequence, set: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
-    let mut texts = Vec::with_capacity(members.len());
-    for member in members.elements() {
-        let (kind, text) = scalar_text(member.value())?;
+/// Appends the type and the members of a list, or of the set that its annotation names.
+fn write_list(list: &Node<'_>, out: &mut Vec<u8>, budget: &mut RowBudget) -> Result<(), Fault> {
+    let annotation = list.element.annotations().first();
+    let set = annotation.and_then(|name| name.strip_prefix("$dynamodb_"));
+    let set = set.filter(|set| ["SS", "NS", "BS"].contains(set));
+    write_text(set.unwrap_or("L"), out);
+    out.extend_from_slice(b":[");
+    list.for_each(|_, member| {
+        if !out.ends_with(b"[") {
+            out.push(b',');
+        }
+        let Some(set) = set else { return write_value(&member, out, budget) };
+        let (kind, text) = scalar_text(member.element.value())?;
         if set.strip_suffix('S') != Some(kind) {
+            let member = &member.element;
             return Err(Fault::new(format!("{member} cannot be in a set of the type {set}")));
         }
-        texts.push(text);
-    }
-    write_text(set, out);
-    out.push(b':');
-    write_list(&texts, out, |text, out| write_text(text, out));
+        budget.charge_value()?;
+        budget.charge_token(text.len())?;
+        write_text(&text, out);
+        Ok(())
+    })?;
+    out.push(b']');
     Ok(())
 }
 
@@ -141,32 +156,32 @@ pub(super) fn condition(text: &[u8]) -> Result<Option<PutCondition>, Fault> {
     if memmem::find(text, EXPRESSION.as_bytes()).is_none() {
         return Ok(None);
     }
-    let element = std::str::from_utf8(text).ok().and_then(|text| Element::read_one(text).ok());
-    let outer = element.as_ref().and_then(Element::as_struct);
-    let Some((outer, expression)) = outer.and_then(|outer| Some((outer, outer.get(EXPRESSION)?)))
-    else {
-        return Ok(None);
-    };
-    let expression = expression.as_string();
+    // Text that is no whole struct is a bad row already.
+    let text = std::str::from_utf8(text).ok().filter(|it| extent(text) == Extent::Ends(it.len()));
+    let Some(Ok(outer)) = text.map(Node::of_struct) else { return Ok(None) };
+    let Some(expression) = outer.field(EXPRESSION)? else { return Ok(None) };
+    let expression = expression.element.as_string();
     let expression =
         expression.ok_or_else(|| Fault::new(format!("the {EXPRESSION} is not a string")))?;
-    let part = |name: &str| outer.get(name).and_then(Element::as_struct);
-    let values = part("ExpressionAttributeValues").map(|values| {
-        let mut json = Vec::new();
-        write_members(values, &mut json)?;
-        parse_item(&json).map_err(Fault::refused)
-    });
+    let names_given = outer.struct_field("ExpressionAttributeNames")?;
+    let values_given = outer.struct_field("ExpressionAttributeValues")?;
     Ok(Some(PutCondition {
         expression: expression.to_owned(),
-        names: part("ExpressionAttributeNames").map(names).transpose()?,
-        values: values.transpose()?,
+        names: names_given.as_ref().map(names).transpose()?,
+        values: values_given.as_ref().map(item_of).transpose()?,
     }))
 }
 
-fn names(given: &Struct) -> Result<BTreeMap<String, String>, Fault> {
-    let text = |(name, value): (&Symbol, &Element)| {
-        Some((name.text()?.to_owned(), value.as_string()?.to_owned()))
-    };
-    let names: Option<_> = given.fields().map(text).collect();
-    names.ok_or_else(|| Fault::new("the ExpressionAttributeNames are not strings"))
+fn names(given: &Node<'_>) -> Result<BTreeMap<String, String>, Fault> {
+    let mut names = BTreeMap::new();
+    let mut budget = RowBudget::default();
+    given.for_each(|name, value| {
+        let pair = name.and_then(Symbol::text).zip(value.element.as_string());
+        let (name, value) =
+            pair.ok_or_else(|| Fault::new("the ExpressionAttributeNames are not strings"))?;
+        budget.charge_value()?;
+        names.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    })?;
+    Ok(names)
 }

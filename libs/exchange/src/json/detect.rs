@@ -1,8 +1,8 @@
 //! Tells from the beginning of a file whether it is JSON, and whether that has types.
 
-use stator_model::{AttributeValue, Item};
-
 use super::JsonRows;
+use super::item::{members, value_of};
+use crate::budget::TooLarge;
 use crate::read::RowReader as _;
 use crate::table_keys::TableKeys;
 use crate::window::{ROW_BYTES_MAX, Window};
@@ -32,25 +32,32 @@ fn judge(sample: &[u8], keys: &TableKeys) -> Option<bool> {
     let window = || Window::new(Box::new(sample));
     // A key of the wrong type must not hide its row here.
     let untyped = TableKeys { attribute_definitions: Vec::new(), ..keys.clone() };
-    let objects = first_items(JsonRows::plain(window(), &untyped));
-    if objects.is_empty() {
-        let typed = first_items(JsonRows::new(window(), None));
-        return typed.iter().any(|item| keys.check(item).is_ok()).then_some(false);
+    let mut plain = JsonRows::plain(window(), &untyped);
+    let verdicts = std::iter::from_fn(|| {
+        let fault = plain.next_row()?.item.err();
+        let is_object = fault.is_none_or(|fault| fault == TooLarge.into());
+        Some(is_object.then(|| is_plain_object(plain.last_text(), keys)))
+    });
+    let verdicts: Vec<bool> = verdicts.take(SAMPLE_ROWS).flatten().collect();
+    drop(plain);
+    if verdicts.is_empty() {
+        let mut typed = JsonRows::new(window(), None);
+        let mut rows = std::iter::from_fn(|| typed.next_row()).take(SAMPLE_ROWS);
+        let has_item = rows.any(|row| row.item.is_ok_and(|item| keys.check(&item).is_ok()));
+        return has_item.then_some(false);
     }
-    let is_scalar =
-        |value: &AttributeValue| !matches!(value, AttributeValue::M(_) | AttributeValue::L(_));
-    let is_plain = |object: &&Item| match object.get(&keys.key_schema.partition_key.name) {
-        Some(key) => is_scalar(key),
-        None => {
-            let wrappers = ["Item", "Items", "RequestItems", "NewImage", "DataModel"];
-            object.values().any(is_scalar)
-                && !wrappers.iter().any(|name| object.contains_key(*name))
-        }
-    };
-    Some(objects.iter().filter(is_plain).count() * 2 > objects.len())
+    Some(verdicts.iter().filter(|is_plain| **is_plain).count() * 2 > verdicts.len())
 }
 
-fn first_items(mut rows: JsonRows<'_>) -> Vec<Item> {
-    let rows = std::iter::from_fn(|| rows.next_row()).take(SAMPLE_ROWS);
-    rows.filter_map(|row| row.item.ok()).collect()
+/// Whether a JSON object looks like an item without types.
+fn is_plain_object(object: &[u8], keys: &TableKeys) -> bool {
+    const WRAPPERS: [&str; 5] = ["Item", "Items", "RequestItems", "NewImage", "DataModel"];
+    let is_scalar = |value: &[u8]| !matches!(value.first(), Some(b'{' | b'['));
+    match value_of(object, &keys.key_schema.partition_key.name) {
+        Some(key) => is_scalar(key),
+        None => {
+            members(object).any(|(_, value)| is_scalar(value))
+                && !members(object).any(|(name, _)| WRAPPERS.contains(&name.as_str()))
+        }
+    }
 }

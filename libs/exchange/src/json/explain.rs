@@ -9,29 +9,14 @@ use super::item::members;
 use super::plain::add_types;
 use super::type_names::TYPES;
 use crate::fault::{Fault, Remedy, shown};
-use crate::window::Window;
+use crate::window::{LINE_BYTES_MAX, Window};
 
 /// What is wrong with the item in a JSON object that is whole; `error` is what the parser has said.
 pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
-    if let Err(error) = std::str::from_utf8(text) {
-        return Fault::not_utf8(text, error);
+    if let Some(fault) = wrong_shape(text) {
+        return fault;
     }
-    let members = members(text);
-    if !members.is_empty() && members.iter().all(|(_, value)| is_column(value)) {
-        return Fault::new(
-            r#"this JSON has an object for each column, not for each row: in pandas, save it with orient="records""#,
-        );
-    }
-    if !members.is_empty() && !members.iter().any(|(_, value)| has_type(value)) {
-        let mut typed = Vec::new();
-        add_types(text, &mut typed);
-        return Fault::new(format!(
-            "this JSON does not name the types of its values; as DynamoDB JSON it is {}",
-            beginning(&typed)
-        ))
-        .with_remedy(Remedy::PlainJson);
-    }
-    for (name, value) in members {
+    for (name, value) in members(text) {
         let mut alone = Vec::new();
         let mut object = Object::begin(&mut alone);
         object.member(&name).extend_from_slice(value);
@@ -52,15 +37,38 @@ pub(super) fn explain(text: &[u8], error: ApiError) -> Fault {
     Fault::refused(error)
 }
 
+/// What is wrong with a JSON object as a whole, whatever its values are.
+pub(super) fn wrong_shape(text: &[u8]) -> Option<Fault> {
+    if let Err(error) = std::str::from_utf8(text) {
+        return Some(Fault::not_utf8(text, error));
+    }
+    members(text).next()?;
+    if members(text).all(|(_, value)| is_column(value)) {
+        return Some(Fault::new(
+            r#"this JSON has an object for each column, not for each row: in pandas, save it with orient="records""#,
+        ));
+    }
+    if members(text).any(|(_, value)| has_type(value)) {
+        return None;
+    }
+    let mut typed = Vec::new();
+    add_types(text.get(..LINE_BYTES_MAX).unwrap_or(text), &mut typed);
+    let fault = Fault::new(format!(
+        "this JSON does not name the types of its values; as DynamoDB JSON it is {}",
+        beginning(&typed)
+    ));
+    Some(fault.with_remedy(Remedy::PlainJson))
+}
+
 /// Whether the JSON is an object with the name of a type, as `{"S":"a"}`.
 fn has_type(value: &[u8]) -> bool {
-    members(value).iter().any(|(name, _)| TYPES.contains(&name.as_str()))
+    members(value).any(|(name, _)| TYPES.contains(&name.as_str()))
 }
 
 /// Whether the JSON maps row numbers to values, as pandas saves a column by default.
 fn is_column(value: &[u8]) -> bool {
-    let rows = members(value);
-    !rows.is_empty() && rows.iter().all(|(name, _)| name.parse::<u64>().is_ok())
+    let mut rows = members(value).peekable();
+    rows.peek().is_some() && rows.all(|(name, _)| name.parse::<u64>().is_ok())
 }
 
 /// The beginning of some JSON as a message shows it.

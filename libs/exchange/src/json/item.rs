@@ -6,22 +6,40 @@ use serde_json::Deserializer;
 use stator_model::Item;
 use stator_model::json::parse_item;
 
-use super::explain::explain;
+use super::explain::{explain, wrong_shape};
 use super::type_names::from_data_pipeline;
+use crate::budget::{Dialect, RowBudget};
 use crate::fault::Fault;
+
+/// Reads an item in DynamoDB JSON, within the budget of a row.
+///
+/// # Errors
+/// The text is no item, or is too large for one.
+pub fn parse_typed_item(text: &[u8]) -> Result<Item, Fault> {
+    RowBudget::default().check_json(text, Dialect::Typed)?;
+    parse_item(text).map_err(Fault::refused)
+}
+
+/// As [`parse_typed_item`], with an error that says how to mend the text.
+fn explained_item(text: &[u8]) -> Result<Item, Fault> {
+    match RowBudget::default().check_json(text, Dialect::Typed) {
+        Ok(()) => parse_item(text).map_err(|error| explain(text, error)),
+        Err(too_large) => Err(wrong_shape(text).unwrap_or_else(|| too_large.into())),
+    }
+}
 
 /// Reads an item that stands alone, or as a line of an export has it: `{"Item":{…}}`. It spares the time to find out what else it may
 /// be, and what is wrong.
 pub(super) fn quick_item(text: &[u8]) -> Option<Item> {
     // An item may also have an attribute with the name Item. Then what is inside of it is no item.
-    if let Some(item) = inside_item(text).and_then(|inner| parse_item(inner).ok()) {
+    if let Some(item) = inside_item(text).and_then(|inner| parse_typed_item(inner).ok()) {
         return Some(item);
     }
     // A line of an incremental export would be read to its end in vain.
     if text.starts_with(b"{\"Metadata\":{\"WriteTimestampMicros\"") {
         return None;
     }
-    parse_item(text).ok()
+    parse_typed_item(text).ok()
 }
 
 /// What stands between `{"Item":` and the last brace.
@@ -40,19 +58,28 @@ pub(super) fn read_item(text: &[u8], beside: &mut Vec<String>) -> Result<Item, F
     if let Some(item) = quick_item(text) {
         return Ok(item);
     }
-    let mut outer = members(text);
+    let mut budget = RowBudget::default();
+    let mut collect = |object| -> Result<Vec<Member<'_>>, Fault> {
+        let charged = members(object).map(|member| {
+            budget.charge_value()?;
+            budget.charge_token(member.0.len())?;
+            Ok(member)
+        });
+        charged.collect()
+    };
+    let mut outer = collect(text)?;
     let is_lower_case = |value| {
-        members(value).first().is_some_and(|(name, _)| ["s", "n", "b"].contains(&name.as_str()))
+        members(value).next().is_some_and(|(name, _)| ["s", "n", "b"].contains(&name.as_str()))
     };
     // Every item of Data Pipeline has such a value: its key.
     if outer.iter().any(|(_, value)| is_lower_case(value))
-        && let Some(item) = from_data_pipeline(text).and_then(|typed| parse_item(&typed).ok())
+        && let Some(item) = from_data_pipeline(text).and_then(|typed| parse_typed_item(&typed).ok())
     {
         return Ok(item);
     }
     if let Some(request) = find(&outer, "PutRequest") {
         outer.retain(|(name, _)| name != "PutRequest");
-        outer.splice(..0, members(request));
+        outer.splice(..0, collect(request)?);
     }
     if find(&outer, "Item").is_some() {
         let is_expected =
@@ -62,32 +89,31 @@ pub(super) fn read_item(text: &[u8], beside: &mut Vec<String>) -> Result<Item, F
     }
     // `Item` is in answers of GetItem and in requests, `NewImage` in incremental exports.
     if let Some(item) = find(&outer, "Item").or_else(|| find(&outer, "NewImage")) {
-        return parse_item(item).map_err(|error| explain(item, error));
+        return explained_item(item);
     }
     let has = |name| find(&outer, name).is_some();
     if has("DeleteRequest") || (has("Keys") && has("Metadata")) {
         return Err(Fault::new("this record deletes an item, and an import only puts items"));
     }
-    let typed = from_data_pipeline(text);
-    let text = typed.as_deref().unwrap_or(text);
-    parse_item(text).map_err(|error| explain(text, error))
+    explained_item(from_data_pipeline(text).as_deref().unwrap_or(text))
 }
 
 /// A member's name, and its value as text.
 type Member<'t> = (String, &'t [u8]);
 
 /// The members of a JSON object. Empty for any other JSON.
-pub(super) fn members(text: &[u8]) -> Vec<Member<'_>> {
-    let mut members = Vec::new();
+pub(super) fn members(text: &[u8]) -> impl Iterator<Item = Member<'_>> {
     let mut rest = text.trim_ascii().strip_prefix(b"{").unwrap_or_default();
-    while let Some((member, behind)) = member(rest) {
-        members.push(member);
-        match behind.strip_prefix(b",") {
-            Some(behind) => rest = behind,
-            None => break,
-        }
-    }
-    members
+    std::iter::from_fn(move || {
+        let (member, behind) = member(rest)?;
+        rest = behind.strip_prefix(b",").unwrap_or_default();
+        Some(member)
+    })
+}
+
+/// The value of the first member with this name in a JSON object.
+pub(super) fn value_of<'t>(object: &'t [u8], name: &str) -> Option<&'t [u8]> {
+    members(object).find(|(found, _)| found == name).map(|(_, value)| value)
 }
 
 /// The elements of a JSON list. Empty for any other JSON.
@@ -117,7 +143,7 @@ fn first_value<'t, T: Deserialize<'t>>(text: &'t [u8]) -> Option<(T, usize)> {
     Some((value, values.byte_offset()))
 }
 
-pub(super) fn find<'t>(members: &[Member<'t>], name: &str) -> Option<&'t [u8]> {
+fn find<'t>(members: &[Member<'t>], name: &str) -> Option<&'t [u8]> {
     members.iter().find(|(found, _)| found == name).map(|(_, value)| *value)
 }
 

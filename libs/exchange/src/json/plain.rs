@@ -2,23 +2,38 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use memchr::memchr2;
 use serde::de::IgnoredAny;
 use stator_model::json::{Object, parse_item, write_list, write_text};
 use stator_model::{AttributeValue, Item, Number};
 
 use super::explain::explain;
+use super::tokens::string_length;
+use crate::budget::{Dialect, RowBudget};
 use crate::csv::ColumnType;
 use crate::fault::{Fault, shown};
 use crate::table_keys::TableKeys;
+use crate::window::LINE_BYTES_MAX;
 
 /// Reads one value of JSON without types. Numbers keep their digits.
 ///
 /// # Errors
 /// The text is not JSON, or no attribute can have this value.
 pub fn parse_plain_value(text: &str) -> Result<AttributeValue, Fault> {
+    parse_plain_value_within(text, &mut RowBudget::default())
+}
+
+/// As [`parse_plain_value`], for a value that must fit what is left of a row's budget. It does not
+/// charge the value.
+///
+/// # Errors
+/// As [`parse_plain_value`].
+pub fn parse_plain_value_within(
+    text: &str,
+    budget: &mut RowBudget,
+) -> Result<AttributeValue, Fault> {
     let not_json = || Fault::new(format!("{} is not JSON", shown(text)));
     serde_json::from_str::<IgnoredAny>(text).map_err(|_| not_json())?;
+    budget.check_json(text.as_bytes(), Dialect::Plain)?;
     let mut typed = Vec::new();
     add_types(format!("{{\"value\":{text}}}").as_bytes(), &mut typed);
     parse_item(&typed).map_err(Fault::refused)?.remove("value").ok_or_else(not_json)
@@ -26,7 +41,8 @@ pub fn parse_plain_value(text: &str) -> Result<AttributeValue, Fault> {
 
 /// Strings get the type that a key needs: plain JSON has no binary values, and often has long numbers in quotes.
 pub(super) fn read_plain_item(text: &[u8], keys: &TableKeys) -> Result<Item, Fault> {
-    let mut typed = Vec::with_capacity(text.len() * 2);
+    RowBudget::default().check_json(text, Dialect::Plain)?;
+    let mut typed = Vec::with_capacity(text.len().min(LINE_BYTES_MAX) * 2);
     add_types(text, &mut typed);
     let mut item = parse_item(&typed).map_err(|error| explain(&typed, error))?;
     for key in &keys.attribute_definitions {
@@ -136,19 +152,6 @@ pub(super) fn add_types(text: &[u8], out: &mut Vec<u8>) {
             }
         }
     }
-}
-
-/// The length of a string with its closing quote, from behind its opening quote.
-fn string_length(text: &[u8]) -> usize {
-    let mut at = 0;
-    while let Some(found) = text.get(at..).and_then(|rest| memchr2(b'"', b'\\', rest)) {
-        at += found;
-        if text.get(at) == Some(&b'"') {
-            return at + 1;
-        }
-        at += 2;
-    }
-    text.len()
 }
 
 #[cfg(test)]

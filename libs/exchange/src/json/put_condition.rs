@@ -1,9 +1,9 @@
 //! Conditions beside items in JSON.
 
 use memchr::memmem;
-use stator_model::json::parse_item;
 
-use super::item::members;
+use super::item::{parse_typed_item, value_of};
+use crate::budget::{Dialect, RowBudget};
 use crate::fault::{Fault, shown};
 use crate::put_condition::PutCondition;
 
@@ -32,8 +32,7 @@ fn written_condition(text: &[u8]) -> Result<Option<PutCondition>, Fault> {
     if memmem::find(text, EXPRESSION.as_bytes()).is_none() {
         return Ok(None);
     }
-    let outer = members(text);
-    let find = |name: &str| outer.iter().find(|(found, _)| found == name).map(|(_, value)| *value);
+    let find = |name| value_of(text, name);
     let expression = find(EXPRESSION).filter(|_| find("Item").is_some());
     // An item may have attributes with these names. The values of attributes are objects.
     let Some(expression) = expression.filter(|value| !value.starts_with(b"{")) else {
@@ -43,6 +42,7 @@ fn written_condition(text: &[u8]) -> Result<Option<PutCondition>, Fault> {
         Fault::new(format!("the {name} {} is no {what}", shown(&String::from_utf8_lossy(value))))
     };
     let names = find("ExpressionAttributeNames").map(|names| {
+        RowBudget::default().check_json(names, Dialect::Plain)?;
         let wrong = |_| wrong("ExpressionAttributeNames", names, "list of names");
         serde_json::from_slice(names).map_err(wrong)
     });
@@ -51,6 +51,6 @@ fn written_condition(text: &[u8]) -> Result<Option<PutCondition>, Fault> {
         expression: serde_json::from_slice(expression)
             .map_err(|_| wrong(EXPRESSION, expression, "text"))?,
         names: names.transpose()?,
-        values: values.map(parse_item).transpose().map_err(Fault::refused)?,
+        values: values.map(parse_typed_item).transpose()?,
     }))
 }

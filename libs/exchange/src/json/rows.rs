@@ -249,7 +249,7 @@ impl<'s> JsonRows<'s> {
             None => read_item(text, &mut self.beside),
         };
         if item.is_ok() && self.ignored.len() <= ENTRIES_MAX {
-            self.ignored.extend(self.beside.iter().cloned());
+            self.ignored.extend(self.beside.iter().take(ENTRIES_MAX + 1).cloned());
         }
         self.window.advance(end);
         item

@@ -2,49 +2,61 @@
 //!
 //! The API's parser ignores unknown members. Where the text may also be plain JSON, that would drop data.
 
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
 use stator_model::AttributeValue;
-use stator_model::json::parse_item;
+use stator_model::json::{parse_item, write_text};
+
+use super::tokens;
+use crate::budget::{Dialect, RowBudget};
 
 pub(super) const TYPES: [&str; 10] = ["S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"];
 
-/// Holds the largest item in compact JSON. A tree of values takes many times the memory of its text.
-const TEXT_BYTES_MAX: usize = 4 << 20;
-
 /// The value `{"<type_name>":<content>}`.
-pub(crate) fn strictly_typed(type_name: &str, content: &str) -> Option<AttributeValue> {
-    let exact = |name: &str| TYPES.into_iter().find(|known| *known == name);
-    let value = renamed(json!({type_name: tree(content.as_bytes())?}), exact)?;
-    parse_item(json!({"value": value}).to_string().as_bytes()).ok()?.remove("value")
+pub(crate) fn strictly_typed(
+    type_name: &str,
+    content: &str,
+    budget: &mut RowBudget,
+) -> Option<AttributeValue> {
+    serde_json::from_str::<IgnoredAny>(content).ok()?;
+    budget.check_json(content.as_bytes(), Dialect::Typed).ok()?;
+    let exact = |name: &[u8]| TYPES.into_iter().find(|known| known.as_bytes() == name);
+    let start = format!(r#"{{"value":{{"{type_name}":"#);
+    let item = renamed(&[start.as_bytes(), content.as_bytes(), b"}}"], exact)?;
+    parse_item(&item).ok()?.remove("value")
 }
 
 /// An item of a Data Pipeline export as DynamoDB JSON. Its types are spelled `s`, `sS`, `bOOL` or `nULLValue`.
 pub(super) fn from_data_pipeline(text: &[u8]) -> Option<Vec<u8>> {
-    let loose = |name: &str| {
-        let name = if name.eq_ignore_ascii_case("nullValue") { "NULL" } else { name };
-        TYPES.into_iter().find(|known| known.eq_ignore_ascii_case(name))
-    };
-    let map = renamed(json!({"M": tree(text)?}), loose)?;
-    Some(map.get("M")?.to_string().into_bytes())
+    renamed(&[text], |name| {
+        let name = if name.eq_ignore_ascii_case(b"nullValue") { b"NULL" } else { name };
+        TYPES.into_iter().find(|known| known.as_bytes().eq_ignore_ascii_case(name))
+    })
 }
 
-fn tree(text: &[u8]) -> Option<Value> {
-    (text.len() <= TEXT_BYTES_MAX).then(|| serde_json::from_slice(text).ok())?
-}
-
-/// The recursion limit of serde_json bounds the depth.
-fn renamed(value: Value, type_of: fn(&str) -> Option<&'static str>) -> Option<Value> {
-    let Value::Object(object) = value else { return None };
-    let mut members = object.into_iter();
-    let (Some((name, mut content)), None) = (members.next(), members.next()) else { return None };
-    let name = type_of(&name)?;
-    let children: Vec<&mut Value> = match (name, &mut content) {
-        ("M", Value::Object(map)) => map.values_mut().collect(),
-        ("L", Value::Array(list)) => list.iter_mut().collect(),
-        _ => Vec::new(),
-    };
-    for child in children {
-        *child = renamed(child.take(), type_of)?;
+/// Joins the parts of a valid JSON object, and gives its types the names from `type_of`. `None` if
+/// a value has an unknown type or several, or an attribute is no object.
+///
+/// The object is at depth 1, so the objects at even depths are values.
+fn renamed(parts: &[&[u8]], type_of: fn(&[u8]) -> Option<&'static str>) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(parts.iter().map(|part| part.len()).sum());
+    let mut depth = 0_usize;
+    let mut last: &[u8] = b"";
+    for token in parts.iter().flat_map(|part| tokens(part)) {
+        let is_in_value = depth.is_multiple_of(2);
+        match (last, token) {
+            (b"{", _) if is_in_value => {
+                write_text(type_of(token.strip_prefix(b"\"")?.strip_suffix(b"\"")?)?, &mut out);
+            }
+            (_, b",") if is_in_value => return None,
+            (b":", _) if !is_in_value && token != b"{" => return None,
+            _ => out.extend_from_slice(token),
+        }
+        match token {
+            b"{" | b"[" => depth += 1,
+            b"}" | b"]" => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+        last = token;
     }
-    Some(Value::from_iter([(name, content)]))
+    Some(out)
 }

@@ -1,6 +1,6 @@
 //! Finds the items in a model of NoSQL Workbench: `DataModel[].TableData` and `DataModel[].TableFacets[].TableData`.
 
-use super::item::{elements, find, members};
+use super::item::{elements, value_of};
 use crate::fault::{Fault, listed, shown};
 
 /// What is read of a model.
@@ -16,7 +16,7 @@ pub(super) struct Selection {
 /// Selects the wanted table, or the only one. Without a wanted name it selects the first. `None` if the list has no tables.
 pub(super) fn select(model: &[u8], wanted: Option<&str>) -> Option<Selection> {
     let named = |table| {
-        let name: String = serde_json::from_slice(find(&members(table), "TableName")?).ok()?;
+        let name: String = serde_json::from_slice(value_of(table, "TableName")?).ok()?;
         Some((name, table))
     };
     let mut tables: Vec<_> = elements(model).map(named).collect::<Option<_>>()?;
@@ -30,10 +30,10 @@ pub(super) fn select(model: &[u8], wanted: Option<&str>) -> Option<Selection> {
         let fault = Fault::new(format!("the model has no table {wanted}; it has {others}"));
         return Some(Selection { lists: Vec::new(), left_out: Some(fault), is_by_name: false });
     };
-    let facets = elements(find(&members(table), "TableFacets").unwrap_or_default());
+    let facets = elements(value_of(table, "TableFacets").unwrap_or_default());
     let mut lists: Vec<usize> = facets
         .chain([table])
-        .filter_map(|owner| find(&members(owner), "TableData")?.strip_prefix(b"["))
+        .filter_map(|owner| value_of(owner, "TableData")?.strip_prefix(b"["))
         .map(|list| list.as_ptr().addr() - model.as_ptr().addr())
         .collect();
     lists.sort_unstable();
