@@ -6,13 +6,14 @@
 mod hint;
 mod leaf;
 mod meaning;
+mod pages;
 mod plan;
 mod shape;
 mod time;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parquet::file::reader::{ChunkReader, FileReader, SerializedFileReader};
-use stator_model::json::parse_item;
+use stator_exchange::{RowBudget, TooLarge, parse_plain_value, parse_typed_item};
 use stator_model::{AttributeValue, Item};
 
 use self::leaf::Leaf;
@@ -25,8 +26,6 @@ use crate::schema::{ColumnType, REST};
 
 /// The first and the last bytes of every Parquet file.
 pub const MAGIC: [u8; 4] = *b"PAR1";
-/// The rows that are decoded at once. One may have 400 KB.
-const BATCH_ROWS: usize = 64;
 const DAMAGED: &str = "the file is damaged";
 
 /// The user's choices for the conversion.
@@ -52,10 +51,8 @@ pub struct Rows {
     /// The row groups that have not been opened.
     groups: std::ops::Range<usize>,
     leaves: Vec<Leaf>,
-    /// The rows of the open row group that have not been decoded.
-    in_group: usize,
-    /// The decoded rows that have not been taken.
-    in_batch: usize,
+    /// The numbers of the rows of the open row group that have not been taken, from one.
+    in_group: std::ops::Range<usize>,
 }
 
 impl Rows {
@@ -82,8 +79,7 @@ impl Rows {
             groups: 0..file.num_row_groups(),
             file: Box::new(file),
             leaves: Vec::new(),
-            in_group: 0,
-            in_batch: 0,
+            in_group: 0..0,
         })
     }
 
@@ -106,39 +102,35 @@ impl Rows {
         })
     }
 
-    /// Makes sure that the leaves have a row. Returns `false` at the end of the file.
-    fn load(&mut self) -> Result<bool> {
-        while self.in_batch == 0 {
-            if self.in_group == 0 {
-                let Some(at) = self.groups.next() else { return Ok(false) };
-                let group = self.file.get_row_group(at)?;
-                let positions = 0..self.plan.meanings.len();
-                self.leaves = positions.map(|at| Leaf::open(&*group, at)).collect::<Result<_>>()?;
-                self.in_group = group.metadata().num_rows().try_into()?;
-                continue;
-            }
-            self.in_batch = self.in_group.min(BATCH_ROWS);
-            self.in_group -= self.in_batch;
-            for Column { name, shape, .. } in &self.plan.columns {
-                for leaf in self.leaves.get_mut(shape.leaves.clone()).into_iter().flatten() {
-                    leaf.load(self.in_batch).with_context(|| format!("the column {name:?}"))?;
-                }
-            }
+    /// Returns the number of the next row in its row group, which it opens if necessary. `None` at
+    /// the end of the file.
+    fn next_number(&mut self) -> Result<Option<usize>> {
+        while self.in_group.is_empty() {
+            let Some(at) = self.groups.next() else { return Ok(None) };
+            let group = self.file.get_row_group(at)?;
+            let positions = 0..self.plan.meanings.len();
+            self.leaves = positions.map(|at| Leaf::open(&*group, at)).collect::<Result<_>>()?;
+            self.in_group = 1..usize::try_from(group.metadata().num_rows())? + 1;
         }
-        Ok(true)
+        Ok(self.in_group.next())
     }
 
-    fn row(&mut self) -> Result<Option<Result<Item>>> {
-        if !self.load()? {
-            return Ok(None);
-        }
-        self.in_batch -= 1;
-        let (leaves, meanings, options) = (&mut self.leaves, &self.plan.meanings, &self.options);
-        let mut assembler = Assembler { leaves, meanings, options, refusal: None };
+    /// Takes the next row from the leaves.
+    ///
+    /// # Errors
+    /// The file is damaged, or the row is [`TooLarge`].
+    fn assemble(&mut self) -> Result<Result<Item>> {
+        let mut assembler = Assembler {
+            leaves: &mut self.leaves,
+            meanings: &self.plan.meanings,
+            options: &self.options,
+            refusal: None,
+            budget: RowBudget::default(),
+        };
         let mut values = Vec::with_capacity(self.plan.columns.len());
         for column in &self.plan.columns {
-            let is_null = assembler.is_null(&column.shape)?;
-            let value = assembler.value(&column.shape)?;
+            let is_null = assembler.is_null(&column.shape).with_context(|| column.place())?;
+            let value = assembler.value(&column.shape).with_context(|| column.place())?;
             let value = assembler.refusal.take().map_or(Ok(value), Err);
             // The JSON text `null` is a value, and a NaN that counts as NULL is none.
             let is_nan = matches!(
@@ -149,7 +141,32 @@ impl Rows {
                 values.push((column, value));
             }
         }
-        let mut item = item(&self.plan, values);
+        Ok(item(&self.plan, values))
+    }
+
+    /// Checks that all leaves stand behind the row with this number. If the row `was_left`, they
+    /// skip its rest first.
+    fn end_row(&mut self, number: usize, was_left: bool) -> Result<()> {
+        let end = |leaf: &mut Leaf| {
+            while !leaf.is_behind(number)? {
+                ensure!(was_left, "its columns disagree on the length of a list");
+                leaf.take()?;
+            }
+            Ok(())
+        };
+        for column in &self.plan.columns {
+            let mut leaves = self.leaves.get_mut(column.shape.leaves.clone()).into_iter().flatten();
+            leaves.try_for_each(end).with_context(|| column.place())?;
+        }
+        Ok(())
+    }
+
+    fn row(&mut self) -> Result<Option<Result<Item>>> {
+        let Some(row) = self.next_number()? else { return Ok(None) };
+        let assembled = self.assemble();
+        let is_too_large = assembled.as_ref().is_err_and(anyhow::Error::is::<TooLarge>);
+        let mut item = if is_too_large { Err(TooLarge.into()) } else { assembled? };
+        self.end_row(row, is_too_large)?;
         if let Some(index) = &mut self.plan.index {
             let label = number(&index.advance().to_string())?;
             item.iter_mut().for_each(|item| drop(item.insert(index.name.clone(), label.clone())));
@@ -164,7 +181,8 @@ impl Iterator for Rows {
     fn next(&mut self) -> Option<Self::Item> {
         let row = self.row().context(DAMAGED);
         if row.is_err() {
-            (self.groups, self.in_group, self.in_batch) = (0..0, 0, 0);
+            self.groups = 0..0;
+            self.in_group = 0..0;
         }
         row.transpose()
     }
@@ -173,8 +191,10 @@ impl Iterator for Rows {
 fn item(plan: &Plan, values: Vec<(&Column, Result<AttributeValue>)>) -> Result<Item> {
     let mut item = match values.iter().find(|(column, _)| column.name == REST) {
         None => Item::new(),
-        Some((_, Ok(AttributeValue::S(json)))) => parse_item(json.as_bytes())
-            .map_err(|_| anyhow!("the column {REST} is not DynamoDB JSON"))?,
+        Some((_, Ok(AttributeValue::S(json)))) => match parse_typed_item(json.as_bytes()) {
+            Err(fault) if fault == TooLarge.into() => bail!(TooLarge),
+            parsed => parsed.map_err(|_| anyhow!("the column {REST} is not DynamoDB JSON"))?,
+        },
         Some(_) => bail!("the column {REST} is not text"),
     };
     for (column, value) in values.into_iter().filter(|(column, _)| column.name != REST) {
@@ -185,10 +205,7 @@ fn item(plan: &Plan, values: Vec<(&Column, Result<AttributeValue>)>) -> Result<I
                 "the column {name:?} and {REST} have different values for it: remove one"
             ),
             None => {
-                item.insert(
-                    attribute.clone(),
-                    value.with_context(|| format!("the column {name:?}"))?,
-                );
+                item.insert(attribute.clone(), value.with_context(|| column.place())?);
             }
         }
     }
@@ -203,6 +220,12 @@ fn agrees(
 ) -> bool {
     let cell = |value, kind| Cell::of(value, kind).map(|(cell, _)| cell);
     let Some(value) = value else {
+        // JSON has a list for a set, so a set at the deepest level makes it too deep.
+        if let (Some(Meaning::Json), Some(Cell::Bytes(json))) =
+            (meaning, cell(exact, ColumnType::Json))
+        {
+            return str::from_utf8(&json).is_ok_and(|json| parse_plain_value(json).is_err());
+        }
         // The nearest double may be beyond the range of numbers.
         return matches!(cell(exact, ColumnType::Double), Some(Cell::Double(it)) if number(&format!("{it:e}")).is_err());
     };

@@ -1,5 +1,7 @@
 //! Whatever its columns are, a file gives back exactly its items.
 
+mod memory;
+
 use bytes::Bytes;
 use parquet::data_type::Int32Type;
 use parquet::file::writer::SerializedFileWriter;

@@ -5,7 +5,7 @@ use std::fmt::LowerExp;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parquet::basic::{ConvertedType as Converted, LogicalType, TimeUnit, Type as Storage};
 use parquet::schema::types::Type;
-use stator_exchange::{ColumnType as GivenType, parse_plain_value};
+use stator_exchange::{ColumnType as GivenType, RowBudget, parse_plain_value_within};
 use stator_model::number::Number;
 use stator_model::{AttributeValue, ScalarType};
 
@@ -140,7 +140,13 @@ impl Meaning {
         }
     }
 
-    pub(super) fn value(self, stored: &Physical, options: &ReadOptions) -> Result<AttributeValue> {
+    /// Converts a value. JSON is parsed only if it fits `budget`.
+    pub(super) fn value(
+        self,
+        stored: &Physical,
+        options: &ReadOptions,
+        budget: &mut RowBudget,
+    ) -> Result<AttributeValue> {
         let float = |float: &dyn LowerExp, is_nan: bool| {
             ensure!(
                 !is_nan || options.nan_as_null,
@@ -171,10 +177,12 @@ impl Meaning {
                 number(&format!("{}e-{scale}", digits_of(it.data())?))
             }
             (Self::Text, Physical::Bytes(it)) => Ok(AttributeValue::string(text(it.data())?)),
-            (Self::Json, Physical::Bytes(it)) => Ok(parse_plain_value(text(it.data())?)?),
-            (Self::Given(given), Physical::Bytes(it)) => {
-                given.parse(text(it.data())?).map_err(|why| anyhow!("the value {why}"))
+            (Self::Json, Physical::Bytes(it)) => {
+                Ok(parse_plain_value_within(text(it.data())?, budget)?)
             }
+            (Self::Given(given), Physical::Bytes(it)) => given
+                .parse_within(text(it.data())?, budget)
+                .map_err(|why| anyhow!("the value {why}")),
             (Self::Uuid, Physical::Bytes(it)) => {
                 Ok(AttributeValue::S(uuid::Uuid::from_slice(it.data())?.to_string()))
             }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use parquet::basic::{Compression, Type as Storage};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::FileReader;
-use stator_exchange::{ColumnType as GivenType, parse_plain_value};
+use stator_exchange::{ColumnType as GivenType, TooLarge, parse_plain_value};
 use stator_model::{AttributeValue, ScalarType};
 
 use super::hint::{RangeIndex, WriterSchemas, entry};
@@ -14,7 +14,7 @@ use super::leaf::{Leaf, Physical};
 use super::meaning::Meaning;
 use super::shape::{Planner, Shape};
 use super::time::{Clock, Spelling, Time, nanos_of};
-use super::{BATCH_ROWS, DAMAGED, ReadOptions};
+use super::{DAMAGED, ReadOptions};
 use crate::schema::{ColumnType, METADATA_KEY, REST, Schema};
 use crate::write::EVENT_COLUMNS;
 
@@ -30,6 +30,13 @@ pub(super) struct Column {
     pub(super) name: String,
     pub(super) attribute: String,
     pub(super) shape: Shape,
+}
+
+impl Column {
+    /// Returns the column as an error names it.
+    pub(super) fn place(&self) -> String {
+        format!("the column {:?}", self.name)
+    }
 }
 
 impl Plan {
@@ -207,9 +214,10 @@ fn has_documents(file: &dyn FileReader, column: &Column) -> Result<bool> {
     let mut has_document = false;
     let is_json = all_values(file, column.shape.leaves.start, |value| {
         let Physical::Bytes(text) = value else { return false };
-        let parsed = text.as_utf8().ok().and_then(|text| parse_plain_value(text).ok());
-        has_document |= matches!(parsed, Some(AttributeValue::M(_) | AttributeValue::L(_)));
-        parsed.is_some()
+        let Ok(parsed) = text.as_utf8().map(parse_plain_value) else { return false };
+        has_document |= matches!(parsed, Ok(AttributeValue::M(_) | AttributeValue::L(_)));
+        // A value that is too large for an item has been found to be JSON first.
+        parsed.err().is_none_or(|fault| fault == TooLarge.into())
     })?;
     Ok(is_json && has_document)
 }
@@ -224,9 +232,8 @@ fn all_values(
         let group = file.get_row_group(at).context(DAMAGED)?;
         let mut column = Leaf::open(&*group, leaf).context(DAMAGED)?;
         let rows = usize::try_from(group.metadata().num_rows()).context(DAMAGED)?;
-        for first in (0..rows).step_by(BATCH_ROWS) {
-            column.load(BATCH_ROWS.min(rows - first)).context(DAMAGED)?;
-            if !column.take_all().all(&mut test) {
+        while !column.is_behind(rows).context(DAMAGED)? {
+            if !column.take().context(DAMAGED)?.is_none_or(&mut test) {
                 return Ok(false);
             }
         }

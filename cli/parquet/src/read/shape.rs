@@ -8,12 +8,13 @@ use std::ops::Range;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parquet::basic::{ConvertedType, LogicalType, Repetition};
 use parquet::schema::types::Type;
+use stator_exchange::{ROW_BYTES_MAX, RowBudget, TooLarge};
 use stator_model::AttributeValue;
 use stator_model::limits::NESTING_LEVELS_MAX;
 
 use super::ReadOptions;
 use super::hint::{Declared, Hint};
-use super::leaf::Leaf;
+use super::leaf::{Leaf, Physical};
 use super::meaning::Meaning;
 
 /// A field of the schema.
@@ -59,6 +60,7 @@ pub(super) struct Assembler<'a> {
     pub(super) options: &'a ReadOptions,
     /// The first value that no attribute can hold. Assembly goes on, so that the leaves stay in step.
     pub(super) refusal: Option<anyhow::Error>,
+    pub(super) budget: RowBudget,
 }
 
 impl Shape {
@@ -178,34 +180,47 @@ impl Assembler<'_> {
     /// Takes the next value of a field.
     ///
     /// # Errors
-    /// The levels contradict each other.
+    /// The levels contradict each other, or the row is [`TooLarge`]. The leaves then stand inside
+    /// the row.
     pub(super) fn value(&mut self, shape: &Shape) -> Result<AttributeValue> {
         let converted = match &shape.kind {
             Kind::Leaf => {
                 let stored = self.first(shape)?.take()?.context("a required value is missing")?;
                 let meaning =
                     self.meanings.get(shape.leaves.start).context("a column is missing")?;
-                meaning.value(&stored, self.options)
+                ensure!(
+                    !matches!(&stored, Physical::Bytes(it) if it.len() > ROW_BYTES_MAX),
+                    TooLarge
+                );
+                let value = meaning.value(&stored, self.options, &mut self.budget);
+                self.budget.charge(value.as_ref().unwrap_or(&AttributeValue::Null))?;
+                value
             }
             Kind::Optional(defined, inner) => {
                 return if self.skip_absent(shape, *defined)? {
+                    self.budget.charge_value()?;
                     Ok(AttributeValue::Null)
                 } else {
                     self.value(inner)
                 };
             }
             Kind::Struct(members) => {
-                let members = members
-                    .iter()
-                    .map(|(name, it)| Ok((AttributeValue::string(name), self.value(it)?)));
-                map(members.collect::<Result<_>>()?)
+                let members = members.iter().map(|(name, it)| {
+                    self.budget.charge_name(name)?;
+                    Ok((AttributeValue::string(name), self.value(it)?))
+                });
+                let members = members.collect::<Result<_>>()?;
+                self.map(members)?
             }
             Kind::List(levels, element) => {
+                self.budget.charge_value()?;
                 Ok(AttributeValue::L(self.repeat(shape, *levels, |this| this.value(element))?))
             }
             Kind::Map(levels, pair) => {
                 let [key, value] = &**pair;
-                map(self.repeat(shape, *levels, |this| Ok((this.value(key)?, this.value(value)?)))?)
+                let entry = |this: &mut Self| Ok((this.key(key)?, this.value(value)?));
+                let entries = self.repeat(shape, *levels, entry)?;
+                self.map(entries)?
             }
         };
         Ok(converted.unwrap_or_else(|error| {
@@ -214,9 +229,35 @@ impl Assembler<'_> {
         }))
     }
 
+    /// Takes the next key of a map. It becomes a name, so it is not charged as a value.
+    fn key(&mut self, shape: &Shape) -> Result<AttributeValue> {
+        let before = self.budget;
+        let key = self.value(shape)?;
+        let name = match key {
+            AttributeValue::S(name) => name,
+            AttributeValue::N(number) => number.to_string(),
+            other => return Ok(other),
+        };
+        self.budget = before;
+        self.budget.charge_name(&name)?;
+        Ok(AttributeValue::S(name))
+    }
+
+    /// Makes a map of entries that are charged already. The inner error concerns only this value.
+    fn map(
+        &mut self,
+        entries: Vec<(AttributeValue, AttributeValue)>,
+    ) -> Result<Result<AttributeValue>, TooLarge> {
+        self.budget.charge_value()?;
+        if !entries.is_empty() {
+            self.budget.charge_map()?;
+        }
+        Ok(map(entries))
+    }
+
     /// Whether the next value of a field is NULL.
     pub(super) fn is_null(&mut self, shape: &Shape) -> Result<bool> {
-        let definition = self.first(shape)?.definition();
+        let definition = self.first(shape)?.definition()?;
         Ok(matches!(shape.kind, Kind::Optional(defined, _) if definition < defined))
     }
 
@@ -230,14 +271,14 @@ impl Assembler<'_> {
         let mut has_more = !self.skip_absent(shape, levels.definition)?;
         while has_more {
             all.push(take(self)?);
-            has_more = self.first(shape)?.repetition() == levels.repetition;
+            has_more = self.first(shape)?.repetition()? == levels.repetition;
         }
         Ok(all)
     }
 
     /// Returns whether the field is null or empty. If so, it skips the one entry that each of its leaves has for it.
     fn skip_absent(&mut self, shape: &Shape, defined: i16) -> Result<bool> {
-        let is_absent = self.first(shape)?.definition() < defined;
+        let is_absent = self.first(shape)?.definition()? < defined;
         if is_absent {
             for leaf in self.leaves.get_mut(shape.leaves.clone()).into_iter().flatten() {
                 ensure!(leaf.take()?.is_none(), "its columns disagree on which values are null");
@@ -259,10 +300,8 @@ fn repetition(field: &Type) -> Repetition {
 fn map(entries: Vec<(AttributeValue, AttributeValue)>) -> Result<AttributeValue> {
     let mut members = BTreeMap::new();
     for (key, value) in entries {
-        let name = match key {
-            AttributeValue::S(name) => name,
-            AttributeValue::N(name) => name.to_string(),
-            _ => bail!("the keys of a map must be strings or numbers"),
+        let AttributeValue::S(name) = key else {
+            bail!("the keys of a map must be strings or numbers");
         };
         ensure!(members.insert(name, value).is_none(), "a map has a key twice");
     }
