@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::super::files::{FileReader, Piece, is_cut_off};
 
-/// A step is full at this many records, or this many bytes of items.
+/// A step is full at this many records, or this many bytes of items or of their text.
 const STEP_RECORDS: usize = 500;
 const STEP_SIZE_BYTES: usize = 1 << 20;
 /// The most bytes of an invalid record that the report quotes.
@@ -100,7 +100,9 @@ impl Reader {
                 let text = text.get(..TEXT_BYTES_MAX).unwrap_or(text).to_vec();
                 BadRecord { reason: fault.to_string(), text }
             });
-            size_bytes += put.as_ref().map_or(0, |(item, _)| item_size_bytes(item));
+            // The text also counts a record's condition, and what is kept of a bad record.
+            let item_bytes = put.as_ref().map_or(0, |(item, _)| item_size_bytes(item));
+            size_bytes += item_bytes.max(rows.last_text().len());
             step.push(Record { index, put });
             if step.len() >= STEP_RECORDS || size_bytes >= STEP_SIZE_BYTES {
                 self.send(file, std::mem::take(&mut step), through)?;
@@ -129,24 +131,40 @@ mod tests {
     use super::*;
     use crate::files::table_keys;
 
-    #[test]
-    fn the_next_leader_skips_what_is_done() {
-        let text = "{\"Item\":{\"pk\":{\"S\":\"a\"}}}\n".repeat(1_203)
-            + "{\"Item\":{\"pk\":{\"N\":\"x\"}}}";
+    /// Reads a file of which `done` records have been put.
+    fn steps_of(text: String, done: u64) -> mpsc::Receiver<Found> {
         let file = StoredFile { path: "a".to_owned(), size_bytes: text.len() as u64 };
         let (sender, pieces) = mpsc::channel(3);
         for piece in [Piece::File(file), Piece::Bytes(Bytes::from(text)), Piece::End] {
             sender.try_send(piece).unwrap();
         }
         drop(sender);
-        let (found, mut steps) = mpsc::channel(10);
+        let (found, steps) = mpsc::channel(10);
         let reader = Reader {
             keys: table_keys(&orders(1)),
             options: ReadOptions::new(Format::DynamoDbJson),
-            done: Some(("a".to_owned(), 700)),
+            done: Some(("a".to_owned(), done)),
             found,
         };
         reader.run(pieces);
+        steps
+    }
+
+    #[test]
+    fn the_conditions_of_records_fill_a_step() {
+        let values = format!(r#"{{":v":{{"S":"{}"}}}}"#, "x".repeat(STEP_SIZE_BYTES / 3));
+        let condition =
+            format!(r#""ConditionExpression":"a","ExpressionAttributeValues":{values}"#);
+        let record = format!(r#"{{"Item":{{"pk":{{"S":"a"}}}},{condition}}}"#);
+        let first = blocking::recv(&mut steps_of(record.repeat(5), 0));
+        assert!(matches!(first, Some(Found::Records { through: 3, .. })));
+    }
+
+    #[test]
+    fn the_next_leader_skips_what_is_done() {
+        let text = "{\"Item\":{\"pk\":{\"S\":\"a\"}}}\n".repeat(1_203)
+            + "{\"Item\":{\"pk\":{\"N\":\"x\"}}}";
+        let mut steps = steps_of(text, 700);
         let mut seen = Vec::new();
         while let Some(step) = blocking::recv(&mut steps) {
             match step {
