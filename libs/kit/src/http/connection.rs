@@ -19,7 +19,7 @@ use std::task::{Poll, Waker};
 use futures::FutureExt as _;
 use futures::task::AtomicWaker;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, Response, Version};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use hyper::rt::{Read, Write};
@@ -31,6 +31,11 @@ use super::own_wakes::OwnWakes;
 
 /// `DynamoDB` sends this header to HTTP/1.1 clients, too, although keeping the connection is their default.
 const KEEP_ALIVE: HeaderValue = HeaderValue::from_static("keep-alive");
+
+/// Tells AWS SDKs how many milliseconds to wait before they retry. Every 503 has it, because their
+/// own pauses add up to 0.2 s, which is shorter than any restart or failover.
+const RETRY_AFTER: HeaderName = HeaderName::from_static("x-amz-retry-after");
+const RETRY_AFTER_MILLIS: HeaderValue = HeaderValue::from_static("1000");
 
 /// Seconds that a connection may take to write its last answer after it was told to close.
 pub(super) const CLOSE_TICKS: u32 = 10;
@@ -199,6 +204,9 @@ where
             // hyper adds `close` when it closes the connection. Then this header must not be there, too.
             if !closes && registered.state.verdict.load(Ordering::Acquire) == 0 {
                 response.headers_mut().entry(CONNECTION).or_insert(KEEP_ALIVE);
+            }
+            if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+                response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_MILLIS);
             }
             drop(busy);
             Ok::<_, Infallible>(response)
