@@ -226,6 +226,11 @@ impl Running {
         self.tasks.failed().await
     }
 
+    /// Whether this node is a replica that is still copying the primary's entries.
+    pub fn is_warming(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_warming())
+    }
+
     /// The tasks that end with the proxy.
     pub fn tasks(&self) -> &TaskOwner {
         &self.tasks

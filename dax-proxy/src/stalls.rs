@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 /// A pause of this length is a stall. By then another node has taken over, if there is one.
-const STALL: Duration = Duration::from_secs(3);
+pub(crate) const STALL: Duration = Duration::from_secs(3);
 const TICK: Duration = Duration::from_millis(100);
 /// The ticks of the runtime that the node needs after a stall to read the requests that have waited. They are counted instead
 /// of timed, because a node that wakes up may be short of processor time.

@@ -245,38 +245,30 @@ impl Connection<'_> {
                     if let Err(exhausted) = intake.exactly(request.len()).await {
                         return Ok(Some((self.native.refusal(&exhausted.into()), None)));
                     }
-                    if writes(frame.method) && self.has_left(stream).await {
-                        debug!("a write is dropped, because its client has closed the connection");
-                        return Ok(None);
-                    }
-                    let answer = match &mut self.relay {
-                        Some(relay) if relay.is_open() => {
-                            let native = self.native;
-                            native.pass(relay, frame.method, &request, self.port, memory).await
+                    let mut ahead = std::mem::take(&mut self.buffer);
+                    let answering = async {
+                        match &mut self.relay {
+                            Some(relay) if relay.is_open() => {
+                                let native = self.native;
+                                native.pass(relay, frame.method, &request, self.port, memory).await
+                            }
+                            _ => self.answer(frame.method, parsed, memory).await,
                         }
-                        _ => self.answer(frame.method, parsed, memory).await,
                     };
+                    let answer = tokio::select! {
+                        biased;
+                        () = closed(stream, &mut ahead), if writes(frame.method) => {
+                            debug!("the client of a write has closed the connection");
+                            return Ok(None);
+                        }
+                        answer = answering => answer,
+                    };
+                    self.buffer = ahead;
                     return Ok(Some((answer, None)));
                 }
             }
             intake.release();
         }
-    }
-
-    /// Whether the client has closed the connection behind its request. It has then given up, and may have written a newer item
-    /// through another node. This never waits.
-    async fn has_left(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> bool {
-        while self.buffer.len() < BUFFER_BYTES {
-            let mut next = [0; 512];
-            // Otherwise tokio may postpone a read that is ready.
-            let read = pin!(tokio::task::unconstrained(stream.read(&mut next)));
-            match futures::poll!(read) {
-                Poll::Pending => return false,
-                Poll::Ready(Ok(0) | Err(_)) => return true,
-                Poll::Ready(Ok(length)) => self.buffer.extend(next.iter().take(length)),
-            }
-        }
-        false
     }
 
     /// Reserves for a request that has not arrived whole. An error is the last answer of the connection.
@@ -383,6 +375,20 @@ impl Connection<'_> {
 
 fn writes(method: Method) -> bool {
     method.operation().is_some_and(|operation| Handling::of(operation).writes())
+}
+
+/// Returns when the client has closed the connection behind its write. It has then given up, and
+/// may have written a newer item through another node. What it sends meanwhile is added to `ahead`.
+async fn closed(stream: &mut (impl AsyncRead + Unpin), ahead: &mut BytesMut) {
+    while ahead.len() < BUFFER_BYTES {
+        let mut next = [0; 512];
+        // Otherwise tokio may postpone a read that is ready.
+        match tokio::task::unconstrained(stream.read(&mut next)).await {
+            Ok(0) | Err(_) => return,
+            Ok(length) => ahead.extend(next.iter().take(length)),
+        }
+    }
+    std::future::pending().await
 }
 
 impl NativeService {

@@ -47,6 +47,11 @@ impl Cluster {
         (answer.status.is_success() && self.source_of_fills() == Some(source)).then_some(answer)
     }
 
+    /// Whether this node is a replica that is still copying the primary's entries.
+    pub(crate) fn is_warming(&self) -> bool {
+        self.role.cold_session().is_some()
+    }
+
     /// Returns the id of this replica's session.
     pub(crate) fn session(&self) -> Option<u64> {
         Some(self.role.primary()?.0)

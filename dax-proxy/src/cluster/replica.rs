@@ -77,7 +77,7 @@ impl Cluster {
     /// Returns why this node is not ready after it has `waited` this long. `None` if it has a session and the primary's
     /// entries, or if no peer holds the lease or is about to.
     pub(crate) fn awaited(&self, waited: Duration) -> Option<String> {
-        if self.role.cold_session().is_some() {
+        if self.is_warming() {
             return Some("copying the primary's entries".to_owned());
         }
         let has_session = self.role.primary().is_some();

@@ -9,6 +9,8 @@ use futures::future::BoxFuture;
 use stator_kit::task::TaskOwner;
 use tokio::runtime::Handle;
 
+use crate::upstream::abandoned;
+
 /// A future that moves to a task of its own if it is dropped before its end.
 pub(super) struct ToEnd<'t, T: 'static> {
     name: &'static str,
@@ -44,7 +46,7 @@ impl<T> Drop for ToEnd<'_, T> {
     fn drop(&mut self) {
         // Without a runtime the process is ending.
         if let Some(work) = self.work.take().filter(|_| Handle::try_current().is_ok()) {
-            self.tasks.spawn(self.name, async move { drop(work.await) });
+            self.tasks.spawn(self.name, async move { drop(abandoned(work).await) });
         }
     }
 }

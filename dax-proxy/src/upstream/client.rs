@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use stator_access::{AS_COMPONENT, CALLER_HEADER, Requester, Service};
 use stator_front::Invocation;
@@ -30,6 +30,7 @@ use super::endpoints::Endpoints;
 use super::exchange::{Exchange, RawConnection};
 use super::key::OwnKey;
 use super::metrics::UpstreamMetrics;
+use super::retry::{RETRY_FOR, Retries};
 use crate::access::Sender;
 use crate::sidecar::Question;
 
@@ -92,8 +93,8 @@ pub(crate) struct Upstream {
     pub(crate) refuses_feed: Notify,
     clock: SharedClock,
     metrics: UpstreamMetrics,
-    /// The result of the last call. Only a change of it is logged.
-    reachable: AtomicBool,
+    /// Since when no call has been answered. `None` if the last one was.
+    outage: Mutex<Option<Instant>>,
 }
 
 /// Why a request has no answer.
@@ -165,7 +166,7 @@ impl Upstream {
             refuses_feed: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(registry.sub_registry_with_prefix("upstream")),
-            reachable: AtomicBool::new(true),
+            outage: Mutex::new(None),
         })
     }
 
@@ -182,7 +183,7 @@ impl Upstream {
             refuses_feed: Notify::new(),
             clock,
             metrics: UpstreamMetrics::register(&mut Registry::default()),
-            reachable: AtomicBool::new(true),
+            outage: Mutex::new(None),
         }
     }
 
@@ -219,7 +220,7 @@ impl Upstream {
             request.extensions_mut().insert(memory.intake());
             self.signed_for(sender, request)
         };
-        let answer = self.send_to_any(self.client.as_ref(), DEADLINE, request).await?;
+        let answer = self.send(request).await?;
         // The store also verifies an issued key, which may have been revoked a moment ago.
         Ok(if sender.has_issued_key() { answer } else { answer.for_own_signature() })
     }
@@ -231,12 +232,11 @@ impl Upstream {
         body: Bytes,
     ) -> Result<StoreAnswer, UpstreamError> {
         let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
-        self.send_to_any(self.client.as_ref(), DEADLINE, request)
-            .await
-            .map(StoreAnswer::for_own_signature)
+        self.send(request).await.map(StoreAnswer::for_own_signature)
     }
 
     /// As [`Self::call_for_itself`], on connections that clients do not use, and with a timeout of its own.
+    /// It tries each endpoint once.
     pub(crate) async fn call_urgently(
         &self,
         operation: Operation,
@@ -244,7 +244,7 @@ impl Upstream {
         timeout: Duration,
     ) -> Result<StoreAnswer, UpstreamError> {
         let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
-        self.send_to_any(self.questions.as_ref(), timeout, request)
+        self.send_to_any(self.questions.as_ref(), timeout, Duration::ZERO, request)
             .await
             .map(StoreAnswer::for_own_signature)
     }
@@ -257,9 +257,12 @@ impl Upstream {
         operation: Operation,
         body: Bytes,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut request = self.request(operation, body)?;
-        question.insert_into(request.headers_mut());
-        self.send(self.signed_for(sender, request)?).await
+        let request = || {
+            let mut request = self.request(operation, body.clone())?;
+            question.insert_into(request.headers_mut());
+            self.signed_for(sender, request)
+        };
+        self.send(request).await
     }
 
     pub(crate) async fn call_iam(
@@ -269,7 +272,8 @@ impl Upstream {
         form: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        self.call_as(requester, service, self.form_request(form)?, memory).await
+        let request = || self.form_request(form.clone());
+        self.send(|| self.signed_as(requester, service, request()?, memory)).await
     }
 
     /// Sends a call of Application Auto Scaling for a requester with an issued key. `original` names the operation.
@@ -280,31 +284,33 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut request = Request::post(self.endpoints.current().clone());
-        for name in ["content-type", "x-amz-target"] {
-            request = request.header(name, original.get(name).ok_or(UpstreamError::NotSent)?);
-        }
-        let request = request.body(body).map_err(|_| UpstreamError::NotSent)?;
-        self.call_as(requester, Service::AutoScaling, request, memory).await
+        let request = || {
+            let mut request = Request::post(self.endpoints.current().clone());
+            for name in ["content-type", "x-amz-target"] {
+                request = request.header(name, original.get(name).ok_or(UpstreamError::NotSent)?);
+            }
+            request.body(body.clone()).map_err(|_| UpstreamError::NotSent)
+        };
+        self.send(|| self.signed_as(requester, Service::AutoScaling, request()?, memory)).await
     }
 
-    async fn call_as(
+    fn signed_as(
         &self,
         requester: &Requester,
         service: Service,
         mut request: Request<Bytes>,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<Request<Bytes>, UpstreamError> {
         request.headers_mut().insert(CALLER_HEADER, requester.to_header());
         request.extensions_mut().insert(memory.intake());
         let key = self.key.current().ok_or(UpstreamError::NotSent)?;
         let signer = Signer::new(key.access_key.clone(), &key.region, service.as_str());
-        self.send(self.signed(&signer, request)?).await
+        self.signed(&signer, request)
     }
 
     /// For AssumeRoleWithWebIdentity.
     pub(crate) async fn call_unsigned(&self, form: Bytes) -> Result<StoreAnswer, UpstreamError> {
-        self.send(self.form_request(form)?).await
+        self.send(|| self.form_request(form.clone())).await
     }
 
     /// Sends a request with the signature of its caller, so path and host name stay as they are.
@@ -314,32 +320,42 @@ impl Upstream {
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let mut uri = self.endpoints.current().clone().into_parts();
-        uri.path_and_query = parts.uri.path_and_query().cloned();
-        let uri = Uri::from_parts(uri).map_err(|_| UpstreamError::NotSent)?;
-        let mut request = Request::new(body);
-        *request.method_mut() = parts.method.clone();
-        *request.uri_mut() = uri;
-        let mut headers = parts.headers.clone();
-        for name in CONNECTION_HEADERS {
-            headers.remove(name);
-        }
-        *request.headers_mut() = headers;
-        request.extensions_mut().insert(memory.intake());
+        let request = || {
+            let mut uri = self.endpoints.current().clone().into_parts();
+            uri.path_and_query = parts.uri.path_and_query().cloned();
+            let uri = Uri::from_parts(uri).map_err(|_| UpstreamError::NotSent)?;
+            let mut request = Request::new(body.clone());
+            *request.method_mut() = parts.method.clone();
+            *request.uri_mut() = uri;
+            let mut headers = parts.headers.clone();
+            for name in CONNECTION_HEADERS {
+                headers.remove(name);
+            }
+            *request.headers_mut() = headers;
+            request.extensions_mut().insert(memory.intake());
+            Ok(request)
+        };
         self.send(request).await
     }
 
     /// Opens a connection for another protocol than HTTP.
     pub(crate) async fn dial(&self) -> Result<RawConnection, UpstreamError> {
-        match dial(self.endpoints.current().clone(), self.tls.as_ref(), DIAL_TIMEOUT).await {
-            Ok(stream) => {
-                self.note_reachable(true, None);
-                Ok(Box::new(stream))
+        let mut retries = Retries::new(self.endpoints.len(), RETRY_FOR);
+        loop {
+            let uri = self.endpoints.current();
+            match dial(uri.clone(), self.tls.as_ref(), DIAL_TIMEOUT).await {
+                Ok(stream) => {
+                    self.note_reachable(true, None);
+                    return Ok(Box::new(stream));
+                }
+                Err(error) => {
+                    self.metrics.not_sent.inc();
+                    self.note_reachable(false, Some(&error));
+                    self.endpoints.failed(uri);
+                }
             }
-            Err(error) => {
-                self.metrics.not_sent.inc();
-                self.note_reachable(false, Some(&error));
-                Err(UpstreamError::NotSent)
+            if !retries.wait(self.outage()).await {
+                return Err(UpstreamError::NotSent);
             }
         }
     }
@@ -371,26 +387,33 @@ impl Upstream {
         }
     }
 
-    /// Sends the request that `build` makes for the current endpoint. If it was surely not sent, tries the other endpoints.
+    /// Sends the request that `build` makes for the current endpoint. If it was surely not sent,
+    /// tries the other endpoints, and then retries for `patience`.
     async fn send_to_any(
         &self,
         client: &dyn Exchange,
         timeout: Duration,
+        patience: Duration,
         build: impl Fn() -> Result<Request<Bytes>, UpstreamError>,
     ) -> Result<StoreAnswer, UpstreamError> {
-        let (deadline, mut others) = (Instant::now() + timeout, self.endpoints.len() - 1);
+        let deadline = Instant::now() + timeout;
+        let mut retries = Retries::new(self.endpoints.len(), patience);
         loop {
             match self.send_over(client, build()?, deadline).await {
-                Err(UpstreamError::NotSent) if others > 0 && Instant::now() < deadline => {
-                    others -= 1
-                }
+                Err(UpstreamError::NotSent) if Instant::now() < deadline => {}
                 answered => return answered,
+            }
+            if !retries.wait(self.outage()).await {
+                return Err(UpstreamError::NotSent);
             }
         }
     }
 
-    async fn send(&self, request: Request<Bytes>) -> Result<StoreAnswer, UpstreamError> {
-        self.send_over(self.client.as_ref(), request, Instant::now() + DEADLINE).await
+    async fn send(
+        &self,
+        build: impl Fn() -> Result<Request<Bytes>, UpstreamError>,
+    ) -> Result<StoreAnswer, UpstreamError> {
+        self.send_to_any(self.client.as_ref(), DEADLINE, RETRY_FOR, build).await
     }
 
     async fn send_over(
@@ -505,8 +528,16 @@ impl Upstream {
         Ok(Request::from_parts(parts, body))
     }
 
+    fn outage(&self) -> Option<Instant> {
+        *self.outage.lock()
+    }
+
+    /// Records the result of a call. Only a change of it is logged.
     fn note_reachable(&self, reachable: bool, error: Option<&dyn std::fmt::Display>) {
-        let before = self.reachable.swap(reachable, Ordering::Relaxed);
+        let mut outage = self.outage.lock();
+        let before = outage.is_none();
+        *outage = (!reachable).then(|| outage.unwrap_or_else(Instant::now));
+        drop(outage);
         let error = error.map(ToString::to_string);
         match (before, reachable) {
             (true, false) => warn!(error, "the store does not answer"),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
 use minicbor::{Decoder, Encoder};
 use serde_json::{Value, json};
+use stator_dax_proxy::cluster::election::DURATION;
 use stator_dax_proxy::run::{AccessOptions, CacheOptions, Options, Running, TableTtls, TlsOptions};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ClientOptions, HttpClient};
@@ -85,7 +86,10 @@ impl Proxy {
 
     /// `serve`: signatures are verified, the identity is kept.
     pub(crate) async fn start_with(cache: CacheOptions) -> Self {
-        let store = FakeStore::start().await;
+        Self::start_before(FakeStore::start().await, cache).await
+    }
+
+    pub(crate) async fn start_before(store: FakeStore, cache: CacheOptions) -> Self {
         let directory = tempfile::tempdir().unwrap();
         certificate(directory.path());
         let options = Options {
@@ -154,6 +158,10 @@ impl Proxy {
             .unwrap();
         let reply = self.http.send(request, Instant::now() + Duration::from_secs(5)).await.unwrap();
         (reply.status(), String::from_utf8(reply.into_body().to_vec()).unwrap())
+    }
+
+    pub(crate) async fn metric(&self, name: &str) -> i64 {
+        metric(&self.http, self.running.ops_address, name).await
     }
 
     pub(crate) async fn get(&self, pk: &str) -> Reply {
@@ -233,14 +241,14 @@ fn codes_of(buffer: &[u8]) -> Result<(Vec<u8>, usize), minicbor::decode::Error> 
     Ok((codes, decoder.position()))
 }
 
-/// Waits until the condition holds.
+/// Waits until the condition holds. The limit is twice the time of a cluster's lease.
 pub(crate) async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
     let waiting = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), waiting).await.expect(what);
+    tokio::time::timeout(DURATION * 2, waiting).await.expect(what);
 }
 
 /// A Query of one partition key of `orders`.

@@ -1,6 +1,7 @@
 //! A store with the few operations that the proxy sends, whose delays and losses a test sets.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -22,6 +23,10 @@ use stator_kit::task::TaskOwner;
 use stator_kit::tls::{ALPN_HTTP1, MutualTls, ReloadingServerConfig, TlsFiles};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+
+use crate::cluster::nodes::reserved_address;
+
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// What happens to the next request of an operation.
 pub(crate) enum Behaviour {
@@ -72,7 +77,8 @@ pub(crate) struct Seen {
 pub(crate) struct FakeStore {
     pub(crate) url: String,
     state: Arc<State>,
-    tasks: TaskOwner,
+    address: SocketAddr,
+    tasks: Mutex<TaskOwner>,
 }
 
 #[derive(Default)]
@@ -99,7 +105,12 @@ type Answer = (u16, Value);
 
 impl FakeStore {
     pub(crate) async fn start() -> Self {
-        Self::start_with(None, None).await
+        Self::start_with(ANY_PORT, None, None).await
+    }
+
+    /// A store whose address no other test takes while it is stopped.
+    pub(crate) async fn start_stoppable() -> Self {
+        Self::start_with(reserved_address(), None, None).await
     }
 
     /// A store like Amazon's endpoint: under TLS, for `localhost`, and only for requests signed correctly for its
@@ -110,29 +121,23 @@ impl FakeStore {
     ) -> Self {
         let files = TlsFiles::in_directory(certificate);
         let tls = ReloadingServerConfig::load(files, MutualTls::Off, &[ALPN_HTTP1]);
-        Self::start_with(Some(tls.unwrap()), Some(guard)).await
+        Self::start_with(ANY_PORT, Some(tls.unwrap()), Some(guard)).await
     }
 
     async fn start_with(
+        address: SocketAddr,
         tls: Option<ReloadingServerConfig>,
         guard: Option<(VerifierOptions, CredentialsStore)>,
     ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let url = match &tls {
             None => format!("http://{address}"),
             Some(_) => format!("https://localhost:{}", address.port()),
         };
-        let state = State { guard, ..State::default() };
-        let (state, tasks) = (Arc::new(state), TaskOwner::new("fake store"));
-        let shared = Arc::clone(&state);
-        let handler = move |request| {
-            let state = Arc::clone(&shared);
-            async move { state.handle(request).await }
-        };
-        let options = ServerOptions { tls, ..ServerOptions::new("fake store") };
-        serve(listener, options, handler, &tasks);
-        let store = Self { url, state, tasks };
+        let state = Arc::new(State { guard, ..State::default() });
+        let tasks = Mutex::new(state.serve(listener, tls));
+        let store = Self { url, state, address, tasks };
         store.create_table("orders", "00000000-0000-4000-8000-000000000001");
         store
     }
@@ -168,7 +173,14 @@ impl FakeStore {
 
     /// Closes the port and all connections.
     pub(crate) async fn stop(&self) {
-        self.tasks.clone().shutdown(Duration::from_secs(10)).await;
+        let tasks = self.tasks.lock().clone();
+        tasks.shutdown(Duration::from_secs(10)).await;
+    }
+
+    /// Opens the port again, without TLS.
+    pub(crate) async fn start_again(&self) {
+        let listener = TcpListener::bind(self.address).await.unwrap();
+        *self.tasks.lock() = self.state.serve(listener, None);
     }
 
     /// What happens to the next request of `operation`.
@@ -203,6 +215,22 @@ impl FakeStore {
 }
 
 impl State {
+    fn serve(
+        self: &Arc<Self>,
+        listener: TcpListener,
+        tls: Option<ReloadingServerConfig>,
+    ) -> TaskOwner {
+        let tasks = TaskOwner::new("fake store");
+        let shared = Arc::clone(self);
+        let handler = move |request| {
+            let state = Arc::clone(&shared);
+            async move { state.handle(request).await }
+        };
+        let options = ServerOptions { tls, ..ServerOptions::new("fake store") };
+        serve(listener, options, handler, &tasks);
+        tasks
+    }
+
     async fn handle(&self, request: Request<Incoming>) -> Response<BoxBody<Bytes, std::io::Error>> {
         let (parts, body) = request.into_parts();
         if parts.uri.path() != "/" {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::net::TcpStream;
 
-use crate::client::{Native, Proxy, cache_options, item, key, metric};
+use crate::client::{Native, Proxy, cache_options, eventually, key};
 use crate::fake_store::{Behaviour, Gate, until};
 
 #[tokio::test]
@@ -69,23 +69,15 @@ async fn the_counters_are_what_clients_have_counted() {
     proxy.store.next("PutItem", Behaviour::Answer(500, failed));
     assert_eq!(proxy.put("a", "1").await.status, 500);
     count("faults", 1);
-    let metric = async |name: &str| {
-        let name = format!("stator_dax_{name} ");
-        metric(&proxy.http, proxy.running.ops_address, &name).await
-    };
+    let metric = async |name: &str| proxy.metric(&format!("stator_dax_{name} ")).await;
     for (name, seen) in seen {
         assert_eq!(metric(&format!("{name}_total")).await, seen, "{name}");
     }
     // The HTTP client keeps its connections open.
     let with_native = metric("client_connections").await;
     drop(native);
-    let closed = async {
-        while metric("client_connections").await > with_native - 3 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let closed = tokio::time::timeout(Duration::from_secs(10), closed).await;
-    closed.expect("closed connections are counted still");
+    let are_closed = async || metric("client_connections").await <= with_native - 3;
+    eventually("the end of the connections", are_closed).await;
     assert!(with_native > 3, "{with_native}");
 }
 
@@ -129,17 +121,6 @@ async fn a_shutdown_lets_what_is_in_flight_end() {
     };
     let (put, ()) = tokio::join!(put, draining);
     assert_eq!((put.status.as_u16(), put.body), (200, json!({})));
-}
-
-#[tokio::test]
-async fn a_store_that_is_not_there_is_503_and_what_is_held_is_served_on() {
-    let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
-    proxy.get("a").await;
-    proxy.store.stop().await;
-    assert_eq!(proxy.get("a").await.cache(), "hit");
-    let missing = proxy.get("b").await;
-    assert_eq!((missing.status.as_u16(), missing.error()), (503, "ServiceUnavailable"));
 }
 
 #[tokio::test]

@@ -27,6 +27,7 @@ mod policy;
 mod process;
 mod queries;
 mod races;
+mod restarts;
 mod sidecar;
 mod stalls;
 mod statements;

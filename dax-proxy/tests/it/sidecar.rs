@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::client::{self, Proxy, cache_options, item, key, start};
 use crate::cluster::links::Mode;
-use crate::cluster::nodes::{Election, Nodes, Reply};
+use crate::cluster::nodes::{Election, Nodes, Reply, reserved_address};
 use crate::fake_store::{Behaviour, FakeStore};
 
 /// How long a change may take to reach the sidecar. Entries do not expire in these tests.
@@ -274,7 +274,7 @@ async fn lone_node(store: &FakeStore, listen: SocketAddr) -> Running {
 #[tokio::test]
 async fn a_node_that_starts_anew_has_nothing_to_tell_of_before() {
     let store = FakeStore::start().await;
-    let node = lone_node(&store, "127.0.0.1:0".parse().unwrap()).await;
+    let node = lone_node(&store, reserved_address()).await;
     let address = node.address;
     let sidecar = Sidecar::start(format!("http://{address}")).await;
     sidecar.serves_hits(true).await;

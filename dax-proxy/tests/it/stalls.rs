@@ -6,7 +6,7 @@
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
-use crate::client::{Native, Proxy, eventually, item, metric};
+use crate::client::{Native, Proxy, eventually, item};
 
 async fn connected(proxy: &Proxy) -> Native {
     let mut connection = Native::connect(proxy).await;
@@ -23,9 +23,7 @@ async fn succeeds(connection: std::net::TcpStream) -> bool {
 async fn a_write_whose_client_has_closed_its_connection_is_not_sent() {
     let proxy = Proxy::start().await;
     proxy.put("a", "1").await;
-    let connections = async || {
-        metric(&proxy.http, proxy.running.ops_address, "stator_dax_client_connections ").await
-    };
+    let connections = async || proxy.metric("stator_dax_client_connections ").await;
     let before = connections().await;
     drop(connected(&proxy).await.delete_at_once("a"));
     eventually("the end of the connection", async || connections().await == before).await;

@@ -1,14 +1,13 @@
 //! Three cache nodes in this process over one store, with links that can be cut.
 
 use std::mem::forget;
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
 use serde_json::{Value, json};
-use stator_dax_proxy::cluster::election::DURATION;
 use stator_dax_proxy::cluster::peer::Peer;
 use stator_dax_proxy::run::{
     AccessOptions, CacheOptions, ClusterOptions, Options, PrimaryOptions, Running,
@@ -19,7 +18,7 @@ use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
 use super::links::{Link, Mode, TestLease};
-use crate::client::{cache_options, item, key, start};
+use crate::client::{cache_options, eventually, item, key, start};
 use crate::fake_store::{FakeStore, until};
 
 /// The first three bytes of loopback addresses that no other test uses. A UDP socket reserves them until this process ends.
@@ -27,6 +26,11 @@ fn free_network() -> String {
     let mut networks = (0..=u8::MAX).map(|number| format!("127.10.{number}"));
     let reserve = |network: &String| UdpSocket::bind(format!("{network}.1:8112")).map(forget);
     networks.find(|network| reserve(network).is_ok()).unwrap()
+}
+
+/// An address that no other test takes while its server is stopped.
+pub(crate) fn reserved_address() -> SocketAddr {
+    format!("{}.1:8112", free_network()).parse().unwrap()
 }
 
 /// How the nodes find their primary.
@@ -230,18 +234,14 @@ impl Nodes {
         self.try_call(node, "PutItem", body).await.unwrap()
     }
 
-    /// Waits until the node answers this value from its cache.
+    /// Waits until the node answers this value from its cache. No read may have another value.
     pub(crate) async fn hit(&self, node: usize, pk: &str, v: &str) {
-        let deadline = Instant::now() + Duration::from_secs(5);
-        loop {
+        eventually(&format!("a hit of {pk} at node {node}"), async || {
             let read = self.get(node, pk).await;
             assert_eq!(read.v(), Some(v));
-            if read.cache == "hit" {
-                return;
-            }
-            assert!(Instant::now() < deadline, "node {node} has no {pk}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            read.cache == "hit"
+        })
+        .await;
     }
 
     /// The value of one metric of a node.
@@ -254,14 +254,13 @@ impl Nodes {
         self.metric(node, "stator_dax_cluster_serves_hits").await == 1
     }
 
-    /// Waits until all these nodes serve hits.
+    /// Waits until all these nodes serve hits, and have copied the primary's entries. Until then, a
+    /// replica may get an entry that it has never read.
     pub(crate) async fn ready(&self, nodes: &[usize]) {
-        let deadline = Instant::now() + Duration::from_secs(15);
         for node in nodes {
-            while !self.serves_hits(*node).await {
-                assert!(Instant::now() < deadline, "node {node} serves no hits");
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            let running = self.nodes[*node].running.as_ref().unwrap();
+            let is_ready = async || self.serves_hits(*node).await && !running.is_warming();
+            eventually(&format!("hits at node {node}"), is_ready).await;
         }
     }
 
@@ -272,11 +271,8 @@ impl Nodes {
 
     /// Waits until the node reads from the store. Without the API server, that takes as long as the lease lasts.
     pub(crate) async fn outside(&self, node: usize) {
-        let deadline = Instant::now() + DURATION * 2;
-        while self.serves_hits(node).await {
-            assert!(Instant::now() < deadline, "node {node} still serves hits");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let is_outside = async || !self.serves_hits(node).await;
+        eventually(&format!("the end of hits at node {node}"), is_outside).await;
     }
 
     /// Takes the API server away, and waits until every node has noticed.
@@ -287,8 +283,9 @@ impl Nodes {
         }
     }
 
-    /// Waits until another node than `node` holds the lease.
+    /// Waits until another node than `node` holds the lease. A released lease has no holder.
     pub(crate) async fn promoted(&self, node: usize) {
-        until("a promotion", || self.primary() != node).await;
+        let is_other = |holder: String| !holder.is_empty() && holder != name(node);
+        until("a promotion", || is_other(self.nodes[0].lease.holder())).await;
     }
 }
