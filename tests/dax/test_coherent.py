@@ -73,11 +73,10 @@ def seen(what, condition):
 
 
 def is_followed(world, table):
-    """Ready when a change past the cache is seen: the first request has to find the stream."""
-    put(world.direct, table, 999, 0)
-    get(world, table, 999)
-    put(world.direct, table, 999, 1)
-    seen("followed", lambda: get(world, table, 999)[0] == "1")
+    """Waits until a change past the cache has ended an entry. The first request has to find the stream."""
+    for value in range(2):
+        put(world.direct, table, 999, value)
+        held(world, table, 999, str(value))
 
 
 def held(world, table, number, value):
@@ -124,17 +123,22 @@ def test_pages_of_others_changes(world, table):
     # Once nobody writes, pages are held as ever.
     seen("held", lambda: query() == (3, "hit"))
     time.sleep(2)
-    query()
-    assert query() == (3, "hit")
+    seen("held again", lambda: query() == (3, "hit"))
 
 
 def test_own_writes_stay(world, table):
+    lost = world.metric("stator_dax_coherence_streams_lost_total")
     is_followed(world, table)
     put(world.cached, table, 2, 1)
     world.cached.delete_item(TableName=table, Key=key(3))
-    time.sleep(2)
-    assert get(world, table, 2) == ("1", "hit")
-    assert get(world, table, 3) == (None, "hit")
+    # These records follow those of the two writes, because all have one partition key.
+    is_followed(world, table)
+    fills = world.metric("stator_dax_item_cache_fills_total")
+    held(world, table, 2, "1")
+    held(world, table, 3, None)
+    # On a busy machine the stream may fall silent. The cache then suspends hits, and fills the items again.
+    was_suspended = world.metric("stator_dax_coherence_streams_lost_total") > lost
+    assert world.metric("stator_dax_item_cache_fills_total") == fills or was_suspended
 
 
 def test_changes_while_the_store_was_away_are_seen(world, table):
@@ -175,6 +179,7 @@ def test_a_table_without_a_stream_is_cached_as_ever(world):
 
 
 def test_records_are_counted(world, table):
+    is_followed(world, table)
     before = world.metric("stator_dax_coherence_changes_total")
     put(world.direct, table, 6, 1)
     seen("counted", lambda: world.metric("stator_dax_coherence_changes_total") > before)

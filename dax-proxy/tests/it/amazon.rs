@@ -13,7 +13,7 @@ use stator_kit::sigv4::{AccessKey, VerifierOptions};
 use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
-use crate::client::{cache_options, certificate, item, key, start};
+use crate::client::{cache_options, certificate, eventually, item, key, start};
 use crate::fake_store::FakeStore;
 
 const REGION: &str = "eu-central-1";
@@ -91,11 +91,7 @@ async fn every_request_is_signed_as_amazon_wants_it() {
     let directory = tempfile::tempdir().unwrap();
     let store = endpoint(directory.path()).await;
     let proxy = Client::start(&store, directory.path(), "proxy-secret", REGION).await;
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !proxy.is_ready().await {
-        assert!(Instant::now() < deadline, "it does not get ready");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("readiness", async || proxy.is_ready().await).await;
     let read = || json!({"TableName": "orders", "Key": key("a b/ü")});
     let put = json!({"TableName": "orders", "Item": item("a b/ü", "1")});
     assert_eq!(proxy.call("PutItem", put).await.0, 200);

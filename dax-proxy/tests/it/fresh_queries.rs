@@ -18,28 +18,32 @@ fn of_index(index: &str, pk: &str) -> Value {
     query
 }
 
+/// The attribute `v` in each of four pages at a node: two of the partition key `a`, and two others.
+async fn versions(cluster: &Nodes, node: usize) -> Vec<Value> {
+    let mut versions = Vec::new();
+    for (operation, body) in [
+        ("Query", query("a")),
+        ("Query", of_index("local", "a")),
+        ("Query", query("b")),
+        ("Scan", json!({"TableName": "orders"})),
+    ] {
+        let page = cluster.try_call(node, operation, body).await.unwrap().body;
+        versions.push(page["Items"][0]["v"]["S"].clone());
+    }
+    versions
+}
+
+/// Each version of the item is in every page that the store answers, so a page shows its age.
 #[tokio::test]
 async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_and_no_others() {
     let cluster = Nodes::start_with(3, Election::Lease, fresh()).await;
     cluster.ready(&[0, 1, 2]).await;
-    let scan = json!({"TableName": "orders"});
-    let outcomes = async |node| {
-        let mut outcomes = Vec::new();
-        for (operation, body) in [
-            ("Query", query("a")),
-            ("Query", of_index("local", "a")),
-            ("Query", query("b")),
-            ("Scan", scan.clone()),
-        ] {
-            outcomes.push(cluster.try_call(node, operation, body).await.unwrap().cache);
-        }
-        outcomes
-    };
+    cluster.store.put("orders", item("a", "first"));
     for node in 0..3 {
-        outcomes(node).await;
+        assert_eq!(versions(&cluster, node).await, ["first"; 4]);
     }
     assert_eq!(cluster.store.last("Query").body["ConsistentRead"], true);
-    assert_eq!(cluster.store.last("Scan").body, scan);
+    assert_eq!(cluster.store.last("Scan").body, json!({"TableName": "orders"}));
     let put = json!({"TableName": "orders", "Item": item("a", "1")});
     let by_key = json!({"TableName": "orders", "Key": key("a")});
     for (operation, body) in [
@@ -53,17 +57,19 @@ async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_a
         ("TransactWriteItems", json!({"TransactItems": [{"Put": put}]})),
         ("ExecuteStatement", json!({"Statement": "DELETE FROM orders WHERE pk = 'a'"})),
     ] {
+        // The fake store cannot execute every kind, so the test writes the new version itself.
+        cluster.store.put("orders", item("a", operation));
         cluster.store.next(operation, Behaviour::Answer(200, json!({})));
         assert_eq!(cluster.try_call(1, operation, body).await.unwrap().status, 200);
+        let expected = [operation, operation, "first", "first"];
         for node in 0..3 {
-            assert_eq!(
-                outcomes(node).await,
-                ["miss", "miss", "hit", "hit"],
-                "{operation} at {node}"
-            );
-            // A fill of the item is no write.
+            assert_eq!(versions(&cluster, node).await, expected, "at {node}");
+        }
+        // A fill of the item is no write, so no page shows what is written past the cache.
+        cluster.store.put("orders", item("a", "past the cache"));
+        for node in 0..3 {
             cluster.get(node, "a").await;
-            assert_eq!(outcomes(node).await, ["hit"; 4], "{operation} at {node}");
+            assert_eq!(versions(&cluster, node).await, expected, "after a fill at {node}");
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Native, PREAMBLE, Proxy, cache_options, item, key};
+use crate::client::{Native, PREAMBLE, Proxy, cache_options, eventually, item, key};
 use crate::fake_store::{Behaviour, Gate};
 
 /// Requests in flight that the proxy takes.
@@ -20,6 +20,8 @@ const TAKEN: usize = 16;
 const CLIENTS: usize = 10 * TAKEN;
 /// Connections of the native protocol that have not authorised, and send requests all the time.
 const STRANGERS: usize = TAKEN;
+/// The requests that each client sends, however slow the machine is.
+const REQUESTS_MIN: usize = 3;
 /// How long the store takes for each request.
 const PACE: Duration = Duration::from_millis(20);
 /// Far longer than an answer or a refusal may take.
@@ -37,7 +39,7 @@ struct Counts {
 /// Each client asks for new items, so that every request that the proxy takes goes to the store.
 async fn ask(proxy: &Proxy, counts: &Counts, client: usize, end: Instant) {
     let mut number = 0;
-    while Instant::now() < end {
+    while Instant::now() < end || number < REQUESTS_MIN {
         number += 1;
         let name = format!("{client}-{number}");
         let call = proxy.call("GetItem", json!({"TableName": "orders", "Key": key(&name)}));
@@ -56,7 +58,7 @@ async fn ask(proxy: &Proxy, counts: &Counts, client: usize, end: Instant) {
 async fn ask_natively(proxy: &Proxy, counts: &Counts, client: usize, end: Instant) {
     let mut connection = Native::connect(proxy).await;
     let mut number = 0;
-    while Instant::now() < end {
+    while Instant::now() < end || number < REQUESTS_MIN {
         number += 1;
         let name = format!("native {client}-{number}");
         let answer = timeout(DEADLINE, connection.get(&name)).await.unwrap();
@@ -76,7 +78,9 @@ async fn ask_unauthorized(proxy: &Proxy, counts: &Counts, end: Instant) {
     const ENDPOINTS: &[u8] = b"\x01\x1a\x1b\x2b\xcf\x02";
     let mut stream = TcpStream::connect(proxy.running.address).await.unwrap();
     stream.write_all(PREAMBLE).await.unwrap();
-    while Instant::now() < end {
+    let mut number = 0;
+    while Instant::now() < end || number < REQUESTS_MIN {
+        number += 1;
         stream.write_all(ENDPOINTS).await.unwrap();
         let mut answer = [0; 64];
         let read = timeout(DEADLINE, stream.read(&mut answer)).await.unwrap();
@@ -107,7 +111,7 @@ async fn writes_that_their_clients_have_left_take_their_places_with_them() {
         }
     }
     // The write itself finds no place. The places of the clients are free again.
-    until("a refused write", async || {
+    eventually("a refused write", async || {
         let body = json!({"TableName": "orders", "Item": item("more", "1")});
         proxy.call("PutItem", body).await.status == 400 && proxy.get("held").await.cache() == "hit"
     })
@@ -115,21 +119,11 @@ async fn writes_that_their_clients_have_left_take_their_places_with_them() {
     for _ in 0..TAKEN {
         gate.open();
     }
-    until("a place", async || {
+    eventually("a place", async || {
         let body = json!({"TableName": "orders", "Item": item("more", "1")});
         proxy.call("PutItem", body).await.status == 200
     })
     .await;
-}
-
-/// Waits until the condition holds.
-async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(DEADLINE, waiting).await.expect(what);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

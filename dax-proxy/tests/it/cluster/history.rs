@@ -95,10 +95,15 @@ async fn no_read_is_older_than_the_last_acknowledged_write() {
         count(&run.hits),
         count(&run.bypassed)
     );
-    assert!(count(&run.writes) > 100 && count(&run.hits) > 100 && count(&run.bypassed) > 10);
+    assert!(run.has_seen_enough());
 }
 
 impl Run {
+    fn has_seen_enough(&self) -> bool {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        count(&self.writes) > 100 && count(&self.hits) > 100 && count(&self.bypassed) > 10
+    }
+
     fn stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
@@ -176,7 +181,9 @@ impl Run {
         let end = Instant::now() + duration();
         // Hits outlast most faults. The first one is a failover, so that some reads surely go past the cache.
         let mut is_first = true;
-        while Instant::now() < end {
+        // A busy machine needs more time for enough requests.
+        let last_end = end + Duration::from_secs(60);
+        while Instant::now() < if self.has_seen_enough() { end } else { last_end } {
             sleep(Duration::from_millis(rng.random_range(100..900))).await;
             let node = match is_first || rng.random_ratio(1, 2) {
                 true => self.nodes.primary(),
