@@ -48,8 +48,9 @@ use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
 
 /// Headers of an answer that a browser shows to the program that has called.
-const EXPOSED_HEADERS: HeaderValue =
-    HeaderValue::from_static("x-amzn-RequestId,x-amzn-ErrorType,x-amzn-ErrorMessage,Date");
+const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
+    "x-amzn-RequestId,x-amzn-ErrorType,x-amzn-ErrorMessage,Date,x-amz-retry-after",
+);
 
 /// A request to the admin API has at most 64 KiB.
 const ADMIN_REQUEST_BYTES: usize = 64 * 1024;
