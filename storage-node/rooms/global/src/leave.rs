@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::adopt::change_member;
 use super::incarnation::detach;
-use super::protocol::{Answer, Ask, Problem, Reply, Request, to_json};
+use super::protocol::{Answer, Ask, Problem, Reply, Request};
 use super::{GlobalTables, soon};
 
 const STEP_EVERY: Duration = Duration::from_millis(250);
@@ -258,7 +258,7 @@ impl GlobalTables {
 
     /// Sends DeleteTable for this replica. It then drains, or goes if it has drained.
     pub(super) async fn delete_table(&self, table: &Table) -> Result<(), ApiError> {
-        let request = to_json(&serde_json::json!({ "TableName": table.row.name }));
+        let request = stator_tables::own_deletion::body_for(&table.row).into();
         self.cluster.control(ControlOperation::DeleteTable, request, soon()).await.map(drop)
     }
 }

@@ -12,6 +12,7 @@ mod describe_index;
 mod index_plan;
 mod leftovers;
 mod lifecycle;
+pub mod own_deletion;
 pub mod plan;
 mod quotas;
 mod readers;

@@ -28,7 +28,7 @@ use super::index_plan::check_one_online;
 pub use super::index_plan::check_vector_level;
 use super::stream_plan::take_stream;
 use super::unsupported::UnsupportedSettings;
-use super::{quotas, replicas};
+use super::{own_deletion, quotas, replicas};
 use crate::describe::{chosen_settings, table_description};
 
 /// Partitions of a new table. Four spread a table's traffic over four groups and cost four rows.
@@ -265,6 +265,9 @@ impl Planner<'_> {
     ) -> Result<Change, ApiError> {
         let request = DeleteTableRequest::parse(body)?;
         let table = find(state, &request.table_name)?;
+        if own_deletion::is_for_another(body, &table.row) {
+            return Err(ApiError::table_not_found(&table.row.name));
+        }
         let mut draining = None;
         // A replica that has drained has passed the checks before.
         let phase = table.row.global().map(|global| global.phase);

@@ -132,6 +132,18 @@ fn an_existing_name_is_in_use_also_while_it_is_being_deleted() {
 }
 
 #[test]
+fn a_late_deletion_by_the_cluster_spares_a_newer_table_of_that_name() {
+    let mut counters = CountersRow::default();
+    let first = created("orders", false, &mut counters);
+    let newer = created("orders", false, &mut counters);
+    let body = own_deletion::body_for(&first);
+    let deleted = delete(&body, &state_with(vec![first])).unwrap();
+    assert_eq!(row_of(&deleted).status, TableStatusRow::Deleting);
+    let late = delete(&body, &state_with(vec![newer])).unwrap_err();
+    assert_eq!(late.code, ErrorCode::ResourceNotFoundException);
+}
+
+#[test]
 fn a_protected_table_is_not_deleted() {
     let mut counters = CountersRow::default();
     let row = created("orders", true, &mut counters);
