@@ -242,6 +242,7 @@ mod tests {
             groups: [0, 1].into(),
             replicas: (0..).zip(ends.iter().copied().map(replica)).collect(),
             has_diverged: false,
+            stamp_clock: None,
         };
         [(1, &[5, 10][..]), (2, &[7, 20]), (3, &[6, 30]), (4, &[7])].map(survey).into()
     }
