@@ -85,8 +85,9 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node/keys", "kit");
     check("storage-node/engine", "types");
     check("storage-node/rpc", "kit");
+    check("storage-node/log-command", "types");
     check("storage-node/log-directory", "engine");
-    check("storage-node/replication", "engine kit log-directory rpc types");
+    check("storage-node/replication", "engine kit log-command log-directory rpc types");
     check("storage-node/table", "model types");
     check("storage-node/backup-files", "keys kit model object-store table types");
     check("cli/consumer", "client exchange kit model object-store parquet");

@@ -20,7 +20,6 @@ pub mod planted;
 
 mod blocking;
 mod check_quorum;
-mod command;
 mod entry;
 mod gate;
 mod group;
@@ -43,6 +42,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use stator_log_command::{CommandError, Images, LogCommand};
 #[cfg(feature = "testing")]
 pub use stator_log_directory::testing;
 pub use stator_log_directory::{DiskDirectory, LogDirectory, LogFile, Pause};
@@ -51,7 +51,6 @@ pub use stator_types::{
     APPEND_SUFFIX_LEN, APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, SYSTEM_KEY_MIN,
 };
 
-pub use self::command::{CommandError, Images, LogCommand};
 pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::Execution;
-use crate::command::LogCommand;
+use crate::LogCommand;
 use crate::entry::{LogPosition, Members};
 use crate::ids::{GroupId, RequestId};
 use crate::raft::{

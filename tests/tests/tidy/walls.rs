@@ -93,7 +93,8 @@ fn every_write_goes_through_the_checks_of_the_leader() {
     let mut users = sources(&node);
     users.retain(|(file, text)| {
         let is_below = |folder| file.starts_with(node.join(folder));
-        text.contains("LogCommand") && !is_below("replication") && !is_below("layers")
+        let is_beneath_groups = ["log-command", "replication", "layers"].into_iter().any(is_below);
+        text.contains("LogCommand") && !is_beneath_groups
     });
     let users: Vec<_> = users.into_iter().map(|(file, _)| file).collect();
     assert_eq!(users, [node.join("group/src/leader.rs")]);

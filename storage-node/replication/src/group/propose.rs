@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::proposals::{ENTRY_COMMANDS_MAX, Next, Queued};
 use super::{GroupHandle, Inner};
-use crate::command::LogCommand;
+use crate::LogCommand;
 use crate::ids::NodeId;
 use crate::raft::{Command, RaftLeaderTerm, Reply, Types};
 use crate::{Applied, ProposeError};

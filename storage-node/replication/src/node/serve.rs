@@ -12,8 +12,8 @@ use openraft::{EntryPayload, ServerState};
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
+use crate::LogCommand;
 use crate::check_quorum::CheckQuorum;
-use crate::command::LogCommand;
 use crate::entry::{LogEntry, LogPosition, Vote};
 use crate::gate::{Gate, LogFinding};
 use crate::group::last_in;

@@ -15,7 +15,7 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time::{Instant, sleep};
 
-use crate::command::LogCommand;
+use crate::LogCommand;
 use crate::raft::{RaftEntry, RaftLogId, RaftVote, Types};
 
 /// With this many commands in flight, the next append waits.

@@ -1,12 +1,13 @@
 //! The log command: one change as the leader evaluated it, in the bytes that every replica writes.
 
 mod encoding;
+mod ids;
 
 use bytes::Bytes;
 use stator_types::{Append, Cause, ChangeKind, EngineWrite, Hlc};
 
 use self::encoding::FORMAT_VERSION;
-use crate::ids::{PartitionId, RequestId};
+pub use self::ids::{Epoch, GroupId, PartitionId, RequestId};
 
 /// One change, as it stands in the log.
 #[derive(Clone, Debug, Eq, PartialEq)]

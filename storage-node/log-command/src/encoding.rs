@@ -4,11 +4,9 @@
 //! value.
 
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
-use stator_engine::Keyspace;
-use stator_types::{APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, Hlc};
+use stator_types::{APPENDS_MAX, Append, Cause, ChangeKind, EngineWrite, Hlc, Keyspace};
 
-use super::{CommandError, Images, LogCommand};
-use crate::ids::{PartitionId, RequestId};
+use super::{CommandError, Images, LogCommand, PartitionId, RequestId};
 
 /// The newest version that this build reads. A command without appends is written as version 1, and one with appends as version 2.
 pub(super) const FORMAT_VERSION: u8 = SEVERAL;
@@ -23,7 +21,8 @@ impl LogCommand {
     }
 
     /// Returns the payload of a log entry with these commands. They have at most [`APPENDS_MAX`] appends together.
-    pub(crate) fn encode_entry<'a>(commands: impl Iterator<Item = &'a Self> + Clone) -> Bytes {
+    #[must_use]
+    pub fn encode_entry<'a>(commands: impl Iterator<Item = &'a Self> + Clone) -> Bytes {
         let count = commands.clone().count();
         let mut out =
             BytesMut::with_capacity(3 + commands.clone().map(Self::size_bytes).sum::<usize>());
@@ -36,7 +35,8 @@ impl LogCommand {
     }
 
     /// The number of commands in the payload of a log entry.
-    pub(crate) fn count_in(entry: &[u8]) -> usize {
+    #[must_use]
+    pub fn count_in(entry: &[u8]) -> usize {
         match entry {
             [SEVERAL, high, low, ..] => u16::from_be_bytes([*high, *low]).into(),
             _ => 1,
@@ -44,7 +44,8 @@ impl LogCommand {
     }
 
     /// An upper bound of the encoded length. Each append counts at least one byte, which bounds their number in an entry.
-    pub(crate) fn size_bytes(&self) -> usize {
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let writes = self.writes.iter().map(|write| 10 + write.key.len() + length(&write.value));
         let appends =
