@@ -42,7 +42,6 @@ use self::groups::Groups;
 use self::metrics::TableMetrics;
 use self::reach::Reach;
 use self::room::Rooms;
-use self::routing::stamps::Stamps;
 
 /// The catalog, the replica groups and the peers, as this node sees them.
 pub struct Cluster {
@@ -64,8 +63,6 @@ pub struct Cluster {
     pub transport: Arc<dyn Transport>,
     /// Where the other nodes are, which of them answer, and which node led each group last.
     pub reach: Reach,
-    /// Stamps the requests to other nodes, and checks the stamps of theirs.
-    pub stamps: Stamps,
     /// The wall clock, as far as other nodes confirm it.
     pub clock: Arc<CheckedClock>,
     /// How this node's clock compares with those of other nodes, and whether it has jumped.

@@ -11,15 +11,18 @@ use stator_replication::{GroupId, NodeId};
 use tokio::time::Instant;
 
 use crate::addresses::Addresses;
+use crate::routing::stamps::Stamps;
 use crate::strangers::Strangers;
 
-/// What a router has learned from its calls: who leads each group, and which nodes do not answer.
-#[derive(Debug, Default)]
+/// What a router has learned from its calls: who leads each group, which nodes do not answer, and
+/// what their clocks read.
 pub struct Reach {
     /// The addresses of the nodes, from the catalog and from the flags.
     pub addresses: Addresses,
     /// The processes that use a member's name but do not answer at its address.
     pub strangers: Strangers,
+    /// Stamps the requests to other nodes, and checks the stamps of theirs.
+    pub stamps: Stamps,
     /// The last node that answered as the leader of a group.
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
     /// Nodes that did not answer the last call, and since when they have answered none.
@@ -29,9 +32,16 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// Returns the initial state, which has only `addresses`.
-    pub fn new(addresses: Addresses) -> Self {
-        Self { addresses, ..Self::default() }
+    /// Returns the initial state, before any call.
+    pub fn new(addresses: Addresses, stamps: Stamps) -> Self {
+        Self {
+            addresses,
+            strangers: Strangers::default(),
+            stamps,
+            leaders: Mutex::default(),
+            silent: Mutex::default(),
+            turn: AtomicUsize::default(),
+        }
     }
 
     /// Notes whether `node` answered a call. A refusal is an answer, too.
@@ -104,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_known_leader_is_asked_first_until_it_falls_silent() {
-        let reach = Reach::default();
+        let reach = Reach::new(Addresses::default(), Stamps::new(1));
         let first = || reach.whom(GROUP, VOTERS, false, 0);
         assert_eq!(first(), Some(NodeId(4)), "the preferred leader");
         reach.note_leader(GROUP, Some(NodeId(6)));
@@ -119,7 +129,7 @@ mod tests {
 
     #[test]
     fn every_voter_has_its_turn_and_silent_ones_only_when_all_are() {
-        let reach = Reach::default();
+        let reach = Reach::new(Addresses::default(), Stamps::new(1));
         let asked = |tried| reach.whom(GROUP, VOTERS, false, tried).map(|node| node.0);
         assert_eq!([asked(1), asked(2), asked(3)], [Some(5), Some(6), Some(4)]);
         reach.note(NodeId(5), false);
@@ -132,7 +142,7 @@ mod tests {
 
     #[test]
     fn reads_of_any_replica_are_spread() {
-        let reach = Reach::default();
+        let reach = Reach::new(Addresses::default(), Stamps::new(1));
         reach.note_leader(GROUP, Some(NodeId(4)));
         let asked: BTreeSet<_> = (0..3).map(|_| reach.whom(GROUP, VOTERS, true, 0)).collect();
         assert_eq!(asked.len(), 3);

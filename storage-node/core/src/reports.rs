@@ -173,7 +173,7 @@ impl Cluster {
                 let link = self.replication.links().to(node);
                 link.note_round_trip(sent.elapsed());
                 let report: NodeReport = serde_json::from_slice(&json).ok()?;
-                self.stamps.note(node, report.stamp_clock);
+                self.reach.stamps.note(node, report.stamp_clock);
                 if let Some(millis) = report.vitals.as_ref().and_then(|vitals| vitals.sync_millis) {
                     link.note_sync_time(Duration::from_millis(millis));
                 }

@@ -144,7 +144,7 @@ impl Cluster {
         let mut back_off = BACK_OFF_FIRST;
         let mut tried = 0_usize;
         let mut attempt_time = ATTEMPT_FIRST;
-        let call = self.stamps.next_call();
+        let call = self.reach.stamps.next_call();
         loop {
             let target = self.target(routed, hint.take(), tried);
             let remote = target.filter(|node| *node != self.node_id());
@@ -239,7 +239,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<R::Output, Refusal> {
         let deadline = deadline.min(self.attempt_deadline(Some(node), ATTEMPT_FIRST));
-        self.ask(routed, node, (self.stamps.next_call(), 0), deadline).await
+        self.ask(routed, node, (self.reach.stamps.next_call(), 0), deadline).await
     }
 
     /// The error at the deadline, which SDKs retry. `is_reached` says whether the last attempt has found the right node.
@@ -348,7 +348,7 @@ impl Cluster {
             None => Err(Refusal::NotExecuted),
             Some(DataAnswer::Refused(refusal)) => Err(refusal),
             Some(DataAnswer::StampRefused(reading)) => {
-                self.stamps.note(node, Some(reading));
+                self.reach.stamps.note(node, Some(reading));
                 Err(Refusal::Unknown)
             }
             Some(answer) => routed.output(answer).ok_or(Refusal::Unknown),
@@ -410,7 +410,7 @@ impl Cluster {
                 // Perhaps the node cannot read the message. The reason then names its version.
                 tracing::debug!(reason, node = node.0, "cannot deliver a message");
                 if stamp.is_some() {
-                    self.stamps.forget(node);
+                    self.reach.stamps.forget(node);
                 }
                 Err(Refusal::NotExecuted)
             }

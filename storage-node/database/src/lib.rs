@@ -275,8 +275,7 @@ fn open_core(options: &DatabaseOptions, catalog: Catalog, rooms: Weak<dyn Rooms>
         replication: options.replication.clone(),
         groups: Default::default(),
         transport: Arc::clone(&options.transport),
-        reach: Reach::new(options.addresses.clone()),
-        stamps: Stamps::new(options.random.below(u64::MAX)),
+        reach: Reach::new(options.addresses.clone(), Stamps::new(options.random.below(u64::MAX))),
         clock: Arc::clone(&options.clock),
         clocks: Clocks::new(ClockWatch::start(
             options.clock.wall_millis(),

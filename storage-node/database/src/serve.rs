@@ -25,7 +25,7 @@ impl Database {
     pub async fn handle(self: Arc<Self>, payload: Bytes) -> Result<Bytes, RpcError> {
         let (stamp, request) =
             decode_request(&payload).map_err(|problem| RpcError::Refused(problem.to_string()))?;
-        let stamps = &self.cluster.stamps;
+        let stamps = &self.cluster.reach.stamps;
         if stamp.is_some_and(|stamp| !stamps.admit(stamp)) {
             return Ok(encode(&DataAnswer::StampRefused(stamps.reading())));
         }

@@ -348,10 +348,10 @@ fn a_late_request_of_choose_state_pauses_no_node() {
             node.rollbacks.answer_about_volumes(&question).await;
             node.status.node_status().rollback
         };
-        let long_ago = node.cluster.stamps.reading();
+        let long_ago = node.cluster.reach.stamps.reading();
         sleep(A_WHILE).await;
         assert_eq!(pause(long_ago).await, None);
-        assert_eq!(pause(node.cluster.stamps.reading()).await, Some(Rollback::Paused));
+        assert_eq!(pause(node.cluster.reach.stamps.reading()).await, Some(Rollback::Paused));
         world.nodes.stop().await;
     });
 }

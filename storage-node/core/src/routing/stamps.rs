@@ -168,11 +168,11 @@ impl Cluster {
         node: NodeId,
         deadline: Instant,
     ) -> Result<Option<ClockReading>, Refusal> {
-        if let Some(reported) = self.stamps.reported(node) {
+        if let Some(reported) = self.reach.stamps.reported(node) {
             return Ok(reported.expiry(deadline));
         }
         self.report_until(node, deadline).await;
-        Ok(self.stamps.reported(node).ok_or(Refusal::NotExecuted)?.expiry(deadline))
+        Ok(self.reach.stamps.reported(node).ok_or(Refusal::NotExecuted)?.expiry(deadline))
     }
 }
 

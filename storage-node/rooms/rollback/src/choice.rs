@@ -171,7 +171,7 @@ impl Rollbacks {
         let mut survey = Survey {
             name: self.cluster.identity.name.clone(),
             stays_out: self.rollback().is_some(),
-            stamp_clock: Some(self.cluster.stamps.reading()),
+            stamp_clock: Some(self.cluster.reach.stamps.reading()),
             has_diverged: record
                 .verdict
                 .is_some_and(|verdict| matches!(verdict.cause, Cause::Diverged { .. })),

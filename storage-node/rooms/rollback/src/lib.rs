@@ -253,7 +253,7 @@ impl Rollbacks {
                 Reply::MayRefill(self.scrubber.may_refill(&name, since_millis).await)
             }
             Question::Survey { pause_for, stamp } => {
-                if stamp.is_some_and(|stamp| !self.cluster.stamps.admit(stamp)) {
+                if stamp.is_some_and(|stamp| !self.cluster.reach.stamps.admit(stamp)) {
                     return None;
                 }
                 Reply::Survey(self.survey_volume(guard, pause_for).await?)

@@ -203,7 +203,7 @@ impl Status {
             engine_bytes: self.cluster.engine.size_bytes(),
             is_reclaiming: self.cluster.engine.is_reclaiming(),
             clock_millis: Some(self.cluster.clock.wall_millis()),
-            stamp_clock: Some(self.cluster.stamps.reading()),
+            stamp_clock: Some(self.cluster.reach.stamps.reading()),
             steady_millis: self.cluster.steady_millis(),
             vitals: Some(self.health.vitals()),
             master_keys: self.cluster.catalog.key_source().ids_in_file(),

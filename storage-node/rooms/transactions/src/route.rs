@@ -33,6 +33,7 @@ impl Transactions {
     ///
     /// # Cancel safety
     /// A transaction that reached its coordinator runs to its end even if the future is dropped.
+    #[boxed]
     pub async fn transact_write(
         &self,
         request: &TransactWrite,
@@ -171,8 +172,9 @@ impl ClientWrite for ClientTransaction<'_> {
 
     fn finalizer(&self, outcome: Bytes) -> Option<FinalizeMessage> {
         // A coordinator of release 0.5 commits without the call's id.
-        let group =
-            self.coordinator.filter(|_| !self.transactions.cluster.stamps.has_older_peer())?;
+        let group = self
+            .coordinator
+            .filter(|_| !self.transactions.cluster.reach.stamps.has_older_peer())?;
         let request_id = self.call_id;
         Some(FinalizeMessage { group, request_id, item: None, outcome, deadline_millis: 0 })
     }
