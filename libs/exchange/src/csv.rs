@@ -5,6 +5,7 @@ mod header;
 mod joined;
 mod notices;
 mod rows;
+mod skip;
 mod split;
 mod types;
 mod write;

@@ -65,6 +65,15 @@ impl Fault {
         self.hides_rows = true;
     }
 
+    /// Adds that the row reaches to `last_line`, which a missing quote would explain too.
+    pub(crate) fn hide_lines_through(&mut self, last_line: u64) {
+        self.text = format!(
+            "{}; its quotes continue it to line {last_line}, so all these lines were left out",
+            self.text
+        );
+        self.hides_rows = true;
+    }
+
     pub(crate) fn with_remedy(self, remedy: Remedy) -> Fault {
         Fault { remedy: Some(remedy), ..self }
     }

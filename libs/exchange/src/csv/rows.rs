@@ -10,6 +10,7 @@ use super::formula::unescape;
 use super::header::{Column, Layout, delimiter_name, find_layout, is_padded};
 use super::joined::{FirstHeader, Likeness};
 use super::notices::{Seen, SeenValues};
+use super::skip::skip_record;
 use super::split::{CELLS_MAX, Cell, Quotes, Split, split};
 use super::{ColumnType, CsvOptions};
 use crate::budget::RowBudget;
@@ -46,6 +47,14 @@ enum Record {
     OtherHeader,
 }
 
+/// Why the text at the beginning of the window is no record that can be read.
+enum Unread {
+    /// Its quotes are wrong, so the next line may be a row.
+    Broken(Fault),
+    /// It exceeds a limit, and nothing shows that its quotes are wrong.
+    Oversized(Fault),
+}
+
 /// How much of a bad line is searched for a header.
 const SEARCHED_BYTES_MAX: usize = 64 * 1024;
 
@@ -72,7 +81,7 @@ impl<'s> CsvRows<'s> {
     }
 
     /// Cuts the next record into cells, and returns its length.
-    fn next_record(&mut self) -> Option<Result<usize, Fault>> {
+    fn next_record(&mut self) -> Option<Result<usize, Unread>> {
         loop {
             while self.window.rest().starts_with("\u{feff}".as_bytes()) {
                 self.window.advance("\u{feff}".len());
@@ -100,7 +109,8 @@ impl<'s> CsvRows<'s> {
                 }
                 Split::Open => {
                     let megabytes = ROW_BYTES_MAX / 1024 / 1024;
-                    (0, Fault::new(format!("the row is longer than {megabytes} MB")))
+                    let fault = Fault::new(format!("the row is longer than {megabytes} MB"));
+                    return Some(Err(Unread::Oversized(fault)));
                 }
                 Split::Unclosed if self.window.has_failed() => return None,
                 Split::Unclosed => (
@@ -108,13 +118,24 @@ impl<'s> CsvRows<'s> {
                     Fault::new("a value begins with a quote that is never closed"),
                 ),
                 Split::TooMany => {
-                    (0, Fault::new(format!("the row has more than {CELLS_MAX} values")))
+                    let fault = Fault::new(format!("the row has more than {CELLS_MAX} values"));
+                    return Some(Err(Unread::Oversized(fault)));
                 }
                 Split::BehindQuote(at) => (at, behind_quote(rest, at)),
             };
             self.window.waste(searched);
-            return Some(Err(fault));
+            return Some(Err(Unread::Broken(fault)));
         }
+    }
+
+    /// Moves behind an oversized record, and returns `fault` with the lines that it takes.
+    fn skip_oversized(&mut self, mut fault: Fault) -> Fault {
+        let first_line = self.window.line();
+        let last_line = skip_record(&mut self.window, self.layout.delimiter);
+        if last_line > first_line {
+            fault.hide_lines_through(last_line);
+        }
+        fault
     }
 
     /// Reads the record of `length` bytes at the beginning of the window.
@@ -258,7 +279,8 @@ impl RowReader for CsvRows<'_> {
         loop {
             let line = self.window.line();
             let record = match self.next_record()? {
-                Err(fault) => {
+                Err(Unread::Oversized(fault)) => Record::Row(Err(self.skip_oversized(fault))),
+                Err(Unread::Broken(fault)) => {
                     self.window.fill(SEARCHED_BYTES_MAX);
                     let record = self.bad_row(fault);
                     // The next line may be good, even if the value in quotes was thought to go on there.

@@ -162,6 +162,21 @@ fn a_row_past_the_limit_is_bad_and_the_next_one_is_read() {
 }
 
 #[test]
+fn no_line_inside_the_quotes_of_an_oversized_row_is_read_as_a_row() {
+    let long = "x".repeat(ROW_BYTES_MAX);
+    let left_out = |line| {
+        let lines =
+            format!("its quotes continue it to line {line}, so all these lines were left out");
+        format!("2 the row is longer than 16 MB; {lines}")
+    };
+    let file = format!("id,n\nbig, \"{long}\"\"\r\ninner,1\nend\",5\"\na,1\n");
+    let good = r#"5 {"id":{"S":"a"},"n":{"N":"1"}}"#;
+    assert_eq!(rows(file.as_bytes(), CsvOptions::default()), [&left_out(4), good]);
+    let unclosed = format!("id,n\nbig,\"{long}\ninner,1\n");
+    assert_eq!(rows(unclosed.as_bytes(), CsvOptions::default()), [left_out(3)]);
+}
+
+#[test]
 fn a_row_of_delimiters_does_not_fill_the_memory() {
     let file = format!("id,n\n{}\na,1\n", ",".repeat(CELLS_MAX));
     let found = rows(file.as_bytes(), CsvOptions::default());
