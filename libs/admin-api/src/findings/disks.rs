@@ -82,6 +82,11 @@ fn deletes_items(cluster: &ClusterStatus) -> bool {
     !cluster.nodes.iter().any(refuses)
 }
 
+/// Whether `table` has stream records. With old images, they keep the bytes of deleted items.
+fn has_stream(uses: &[SpaceUse], table: &str) -> bool {
+    uses.iter().any(|used| used.kind == SpaceKind::Stream && used.table.as_deref() == Some(table))
+}
+
 /// Finds what frees space on the disk of `node`.
 struct Remedies<'a> {
     node: &'a str,
@@ -103,6 +108,12 @@ impl Remedies<'_> {
         match (uses.iter().find_map(|used| self.of(used)), trim) {
             (Some((Action::DeleteItems { .. } | Action::DeleteTable { .. }, _)), Some(trim)) => {
                 trim
+            }
+            (Some((Action::DeleteItems { table }, text)), None) if has_stream(uses, &table) => {
+                let trim = format!("{} trim-stream {}", self.commands.stator, shell_word(&table));
+                let text =
+                    format!("{text}, and run `{trim} --keep 0s` if its stream has old images");
+                (Action::DeleteItems { table }, text)
             }
             (Some(largest), _) => largest,
             (None, _) => {
@@ -204,6 +215,20 @@ mod tests {
         assert_eq!(action(80, 99), Action::DeleteItems { table: table() });
         assert_eq!(action(79, 101), Action::TrimStream { table: table(), deleted: false });
         assert_eq!(action(79, 100), Action::DeleteTable { table: table() });
+    }
+
+    #[test]
+    fn the_deletion_of_items_comes_with_a_trim_if_their_table_has_a_stream() {
+        let remedy = |streaming: &str| {
+            let uses = json!([
+                {"kind": "Items", "table": "app", "sizeBytes": 400 << 20},
+                {"kind": "Stream", "table": streaming, "sizeBytes": 1 << 20},
+            ]);
+            let n3 = json!({"disk": short_disk(100), "space": {"uses": uses}});
+            finding(n3, [true, true]).unwrap().remedy
+        };
+        assert!(remedy("app").contains("trim-stream app --keep 0s"), "{}", remedy("app"));
+        assert!(!remedy("other").contains("trim-stream"));
     }
 
     #[test]
