@@ -72,7 +72,7 @@ def test_a_write_between_two_attempts_stays_and_is_read(
     """A cache that stored the item of the repeated answer would serve it in place of the later one."""
     later = {"pk": pk, "n": {"N": "7"}}
     client.put_item(TableName=hash_table, Item={"pk": pk, "old": {"BOOL": True}})
-    parameters = {
+    parameters: dict[str, dict[str, Any]] = {
         "put_item": {"TableName": hash_table, "Item": {"pk": pk}},
         "update_item": {"TableName": hash_table, "Key": {"pk": pk}, **ADD},
         "delete_item": {"TableName": hash_table, "Key": {"pk": pk}},

@@ -77,7 +77,10 @@ impl Backups {
     /// What the store may still lack at the deadline.
     #[boxed]
     pub async fn complete_archive(&self, deadline: Instant) -> Result<(), Shortfall> {
-        tracing::info!("the cluster cannot go on without this node; completing the archive");
+        tracing::info!(
+            "the cluster cannot go on without this node; completing the archive, which a second \
+             signal would abort"
+        );
         let mut shortfall = Shortfall::Uploads;
         let attempts = async {
             loop {

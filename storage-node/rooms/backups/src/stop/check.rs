@@ -47,7 +47,7 @@ impl fmt::Display for Shortfall {
             Self::Table(table) => write!(f, "it lacks a snapshot or the settings of table {table}"),
             Self::TableList => write!(f, "its list of tables is outdated"),
             Self::Replicas => write!(f, "this node cannot read its replicas"),
-            Self::Store(problem) => write!(f, "this node cannot read it: {problem}"),
+            Self::Store(problem) => write!(f, "this node could not check it: {problem}"),
         }?;
         f.write_str(". Keep the volumes: the cluster uploads the rest after its next start")
     }
