@@ -117,8 +117,14 @@ def wait_until(condition):
 
 
 def lose_first_answer(client, operation, meanwhile=lambda: None):
-    """The server executes the next such call. Then `meanwhile` runs, and the SDK retries as after a lost answer."""
+    """The server executes the next such call. Then `meanwhile` runs, and the SDK retries as after a lost answer.
+
+    The attempts have no invocation id, so each of them counts, as on DynamoDB. The examples must be right there too.
+    """
     lost = []
+
+    def drop_invocation_id(request, **_):
+        del request.headers["amz-sdk-invocation-id"]
 
     def retry_once(**_):
         if lost:
@@ -127,6 +133,7 @@ def lose_first_answer(client, operation, meanwhile=lambda: None):
         meanwhile()
         return 0
 
+    client.meta.events.register(f"before-send.dynamodb.{operation}", drop_invocation_id)
     client.meta.events.register_first(f"needs-retry.dynamodb.{operation}", retry_once)
     return lost
 
