@@ -4,9 +4,9 @@
 
 use crate::window::Window;
 
-/// Where in a record the last byte lies.
+/// What the last byte of a record belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum ScanState {
     BeforeValue,
     Unquoted,
     Quoted,
@@ -14,7 +14,7 @@ enum Place {
     BehindQuote,
 }
 
-impl Place {
+impl ScanState {
     fn after(self, byte: u8, delimiter: u8) -> Self {
         match (self, byte) {
             (Self::Quoted, b'"') => Self::BehindQuote,
@@ -28,14 +28,14 @@ impl Place {
 
 /// Moves behind the record at the beginning of the window, and returns its last line.
 pub(super) fn skip_record(window: &mut Window<'_>, delimiter: u8) -> u64 {
-    let mut place = Place::BeforeValue;
+    let mut state = ScanState::BeforeValue;
     loop {
         let line = window.line();
         window.skip_line_with(|part| {
-            place = part.iter().fold(place, |place, byte| place.after(*byte, delimiter));
+            state = part.iter().fold(state, |state, byte| state.after(*byte, delimiter));
         });
         window.fill(1);
-        if place != Place::Quoted || window.rest().is_empty() {
+        if state != ScanState::Quoted || window.rest().is_empty() {
             return line;
         }
     }
