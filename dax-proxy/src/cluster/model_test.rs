@@ -542,7 +542,7 @@ fn every_mistake_is_caught() {
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 2),
         (Mistake::SilenceIsConsent, 0),
-        (Mistake::SessionsBeginWithWhatWasHeld, 62),
+        (Mistake::SessionsBeginWithWhatWasHeld, 9),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),
     ] {

@@ -360,7 +360,7 @@ fn a_lease_that_is_longer_than_that_of_the_followers_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_node_that_votes_for_anybody_after_a_restart_is_caught() {
-    caught(Bug::ForgottenPromise, "invariant 2", 0);
+    caught(Bug::ForgottenPromise, "invariant 2", 1);
 }
 
 #[test]

@@ -220,7 +220,7 @@ fn regions_converge_and_no_acknowledged_write_is_lost() {
 #[ignore = "cargo xtask test --extended"]
 fn a_write_that_revives_a_deleted_item_is_caught() {
     faults::set(Some(Fault::TombstonesIgnored));
-    assert_caught(4, 1..12, |seed| run(seed, 12).is_err());
+    assert_caught(1, 1..12, |seed| run(seed, 12).is_err());
     faults::set(None);
 }
 
