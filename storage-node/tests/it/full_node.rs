@@ -125,7 +125,8 @@ async fn one_full_disk_of_three_stops_no_writes_until_its_node_is_needed() {
     // More than the disk has free.
     rig.write(TABLE, 0..110, LARGE_BYTES).await;
     let third = rig.cluster.nodes[2].api;
-    let get = json!({"TableName": TABLE, "Key": pk(109)});
+    // The first item since the pause, because any follower may still lack the last one.
+    let get = json!({"TableName": TABLE, "Key": pk(0)});
     assert!(
         rig.client.call(third, "GetItem", get).await["Item"].is_object(),
         "a paused replica answered"
