@@ -28,6 +28,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::guard::Guard;
+use super::lag::CatalogLag;
 
 /// An authenticated request that is not authorised yet. It shows nothing of the catalog or of any table.
 pub(super) struct Gate<'a> {
@@ -68,6 +69,8 @@ pub(super) struct Call<'a> {
     pub(super) origin: Option<Origin>,
     /// Only for a write whose caller names its attempts.
     attempt: Option<&'a SdkAttempt>,
+    /// Only for the DynamoDB API.
+    pub(super) lag: Option<&'a CatalogLag>,
 }
 
 /// One attempt of an SDK's call that writes.
@@ -104,6 +107,7 @@ impl<'a> Gate<'a> {
                 memory,
                 origin: None,
                 attempt: None,
+                lag: None,
             },
             authorizer: Authorizer { requester, region, account_id, now },
             checks: Mutex::default(),
@@ -118,6 +122,11 @@ impl<'a> Gate<'a> {
 
     pub(super) fn with_attempt(mut self, attempt: Option<&'a SdkAttempt>) -> Self {
         self.call.attempt = attempt;
+        self
+    }
+
+    pub(super) fn with_lag(mut self, lag: &'a CatalogLag) -> Self {
+        self.call.lag = Some(lag);
         self
     }
 

@@ -46,6 +46,7 @@ mod get_item;
 mod get_records;
 mod get_shard_iterator;
 mod imports;
+mod lag;
 mod list_streams;
 mod list_tables;
 mod put_item;

@@ -40,6 +40,7 @@ pub(super) async fn active_table(call: &Call<'_>, given: &str) -> Result<Arc<Tab
 
 /// Brings this node's catalog up to date for a control-plane read. When the meta group has no leader within
 /// [`NEWEST_WITHIN`], the operation answers from the catalog that this node has: DescribeTable may lag.
+/// What that catalog lacks then gets a 500 ([`super::lag`]).
 ///
 /// # Errors
 /// A 500 when this node has never seen a catalog and gets none.
@@ -48,7 +49,10 @@ pub(super) async fn newest_catalog(call: &Call<'_>) -> Result<(), ApiError> {
     match call.database.cluster.barrier(soon).await {
         Ok(()) => Ok(()),
         Err(error) if call.database.cluster.catalog().current().version == 0 => Err(error),
-        Err(_) => Ok(()),
+        Err(_) => {
+            call.lag.inspect(|lag| lag.note());
+            Ok(())
+        }
     }
 }
 

@@ -44,6 +44,7 @@ use tokio::time::Instant;
 use self::audit::Trail;
 use super::call::{Gate, SdkAttempt};
 use super::guard::Guard;
+use super::lag::CatalogLag;
 use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
 
@@ -331,10 +332,12 @@ impl Api {
             invocation.map(|invocation| SdkAttempt { invocation, is_repeated: false.into() });
         let mut is_first_try = true;
         let answer = loop {
+            let lag = CatalogLag::default();
             let gate =
                 Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try)
                     .with_origin(origin)
-                    .with_attempt(attempt.as_ref());
+                    .with_attempt(attempt.as_ref())
+                    .with_lag(&lag);
             let pending = self.pending_write(operation, parts, requester, &body);
             let result = dispatch(operation, &gate, &self.port).await;
             if let Some(pending) = pending {
@@ -344,7 +347,7 @@ impl Api {
             // A refused request had no effect. It gets a second try, because this node may lack a recent grant.
             let is_refused = result.is_err() && trail.checks.refusal.is_some();
             if !is_refused || !is_first_try {
-                break result?;
+                break result.map_err(|error| lag.judge(error))?;
             }
             is_first_try = false;
             guard.catch_up().await;

@@ -2,6 +2,7 @@
 
 mod applications;
 mod crowds;
+mod lag;
 mod tight_disk;
 
 use std::sync::{Arc, OnceLock};
