@@ -5,27 +5,24 @@ import collections
 import contextlib
 import random
 import socket
-import threading
 from collections.abc import Sequence
 
-HOST = "127.0.0.1"
+from relay import HOST, ServerThread
+
 PIECE_BYTES = 64 << 10
 LATE_SECONDS_MAX = 2.0
 # How long a late request keeps its connection. A server drops a write whose client has left.
 ANSWER_SECONDS = 1.0
 
 
-class FaultyProxies:
+class FaultyProxies(ServerThread):
     """Runs proxies on one thread. They are faithful until `is_faulty` is set."""
 
     def __init__(self, seed: int) -> None:
+        super().__init__()
         self.is_faulty = False
         self.faults: collections.Counter[str] = collections.Counter()
         self.random = random.Random(seed)
-        self.servers: list[asyncio.Server] = []
-        self.loop = asyncio.new_event_loop()
-        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
-        self.thread.start()
 
     def add(self, port: int, targets: Sequence[int], one_in: int) -> None:
         """Passes each connection to `port` on to any of the ports `targets`. One read in `one_in` meets a fault."""
@@ -41,19 +38,6 @@ class FaultyProxies:
 
         start = asyncio.start_server(serve, sock=socket.create_server((HOST, port)))
         self.servers.append(asyncio.run_coroutine_threadsafe(start, self.loop).result())
-
-    def close(self) -> None:
-        async def end() -> None:
-            for server in self.servers:
-                server.close()
-            others = asyncio.all_tasks() - {asyncio.current_task()}
-            for task in others:
-                task.cancel()
-            await asyncio.gather(*others, return_exceptions=True)
-
-        asyncio.run_coroutine_threadsafe(end(), self.loop).result()
-        self.loop.call_soon_threadsafe(self.loop.stop)
-        self.thread.join()
 
     async def connect(self, targets: Sequence[int]) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         for port in self.random.sample(targets, len(targets)):

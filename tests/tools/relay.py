@@ -32,26 +32,14 @@ class Line:
             await asyncio.sleep(self.busy_until[direction] - time.monotonic())
 
 
-class Relays:
-    """Runs relays on one thread."""
+class ServerThread:
+    """Runs the TCP servers in `servers` on one thread, until it is closed."""
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
         self.servers: list[asyncio.Server] = []
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
-
-    def add(self, port: int, target_port: int, line: Line) -> None:
-        async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
-                far_reader, far_writer = await asyncio.open_connection(HOST, target_port, limit=BUFFER_BYTES)
-                with contextlib.closing(far_writer):
-                    await asyncio.gather(carry(reader, far_writer, line, 0), carry(far_reader, writer, line, 1))
-
-        listener = socket.create_server((HOST, port))
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
-        start = asyncio.start_server(connect, sock=listener, limit=BUFFER_BYTES)
-        self.servers.append(asyncio.run_coroutine_threadsafe(start, self.loop).result())
 
     def close(self) -> None:
         async def end() -> None:
@@ -65,6 +53,22 @@ class Relays:
         asyncio.run_coroutine_threadsafe(end(), self.loop).result()
         self.loop.call_soon_threadsafe(self.loop.stop)
         self.thread.join()
+
+
+class Relays(ServerThread):
+    """Runs relays on one thread."""
+
+    def add(self, port: int, target_port: int, line: Line) -> None:
+        async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
+                far_reader, far_writer = await asyncio.open_connection(HOST, target_port, limit=BUFFER_BYTES)
+                with contextlib.closing(far_writer):
+                    await asyncio.gather(carry(reader, far_writer, line, 0), carry(far_reader, writer, line, 1))
+
+        listener = socket.create_server((HOST, port))
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+        start = asyncio.start_server(connect, sock=listener, limit=BUFFER_BYTES)
+        self.servers.append(asyncio.run_coroutine_threadsafe(start, self.loop).result())
 
 
 async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, line: Line, direction: int) -> None:
