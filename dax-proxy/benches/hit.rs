@@ -8,8 +8,8 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use stator_dax_proxy::cache::store::MokaStore;
-use stator_dax_proxy::cache::{
+use stator_dax_cache::store::MokaStore;
+use stator_dax_cache::{
     CacheKey, CachedItem, Generations, ItemCache, TableHandle, TableId, WriteOutcome,
 };
 use tokio::time::Instant;

@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use stator_dax_codec::native::{AttributeList, AttributeLists, ListId};
 use stator_kit::task::TaskOwner;
 use stator_model::{ApiError, ErrorCode};
 
 use self::file::{KeepError, ListFile, Salt};
 use crate::identity::IdentityError;
-use crate::native::{AttributeList, AttributeLists, ListId};
 
 /// Most bytes of names that are kept, with 64 more for each list. A table usually has a handful of lists. But a table
 /// whose attribute names are data has as many lists as items, and would fill memory and disk.
@@ -212,11 +212,9 @@ fn too_many() -> ApiError {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
-
-    /// Attribute names. The list of the first alone has the same id as the list of the second alone.
-    pub(crate) const SAME: [&str; 2] = ["54d89be", "7903c9c"];
+    use stator_dax_codec::native::SAME;
 
     pub(super) fn list(names: &[&str]) -> AttributeList {
         AttributeList::new(names.iter().map(|name| (*name).to_owned()).collect())

@@ -8,16 +8,16 @@ use clap::builder::NonEmptyStringValueParser;
 use http::Uri;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
+use stator_dax_codec::wire::parse_item;
+use stator_dax_upstream::{
+    Endpoints, OwnKey, Question, Sender, Upstream, UpstreamOptions, UpstreamStartError,
+};
 use stator_kit::clock::SharedClock;
 use stator_kit::sigv4::{AccessKey, AccessKeyArgs};
 use stator_kit::task::TaskOwner;
 use stator_model::{ApiError, Operation};
 
-use crate::access::Sender;
 use crate::config::{ConfigError, checked_upstream};
-use crate::sidecar::Question;
-use crate::upstream::{Endpoints, OwnKey, Upstream, UpstreamOptions, UpstreamStartError};
-use crate::wire::parse_item;
 
 /// The flags of `dax-proxy invalidate`.
 #[derive(Args, Debug)]

@@ -17,28 +17,16 @@
 //! 4. The entry holds the item in the client's encoding (`cache/entry.rs`), so the answer is a copy of stored bytes.
 
 mod access;
-mod answer;
 mod attribute_lists;
-pub mod cache;
 mod clients;
-pub mod cluster;
-pub mod config;
 #[cfg(test)]
-mod frozen;
-pub mod fuzzing;
-mod hits_until;
+mod cluster_model_test;
+pub mod config;
 pub mod identity;
 pub mod invalidate;
-mod memo;
-mod message;
 mod metrics;
-mod native;
 mod node;
 mod operations;
-mod read;
 pub mod run;
 mod sidecar;
-mod stalls;
 mod stream_invalidation;
-mod upstream;
-mod wire;

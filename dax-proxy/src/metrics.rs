@@ -13,14 +13,15 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use stator_admission::AdmissionMetrics;
+use stator_dax_cache::store::Usage;
+use stator_dax_cache::{ItemCache, QueryCache};
+use stator_dax_cluster::Cluster;
+use stator_dax_upstream::TableCounters;
+use stator_dax_upstream::answer::Failure;
 use stator_kit::metrics::RegistryExt as _;
 use stator_model::Operation;
 use tokio::time::Instant;
 
-use crate::answer::Failure;
-use crate::cache::store::Usage;
-use crate::cache::{ItemCache, QueryCache};
-use crate::cluster::Cluster;
 use crate::sidecar::FeedReader;
 
 /// The role of a node in its cluster, found out when the metrics are read.
@@ -46,7 +47,7 @@ impl Collector for ClusterCollector {
             (
                 "cluster_replicas",
                 "Replicas in session with this node, if it is the primary",
-                i64::try_from(cluster.sessions.len()).unwrap_or(i64::MAX),
+                i64::try_from(cluster.sessions.count()).unwrap_or(i64::MAX),
             ),
         ];
         for (name, help, value) in gauges {
@@ -104,17 +105,6 @@ struct TableLabels {
     table: String,
     /// `item` or `query`.
     cache: &'static str,
-}
-
-/// The lookups of one table. Pages are those of Query and Scan.
-#[derive(Debug)]
-pub(crate) struct TableCounters {
-    pub(crate) item_hits: Counter,
-    pub(crate) item_misses: Counter,
-    pub(crate) page_hits: Counter,
-    pub(crate) page_misses: Counter,
-    pub(crate) item_units_saved: Counter<f64, AtomicU64>,
-    pub(crate) page_units_saved: Counter<f64, AtomicU64>,
 }
 
 #[derive(Debug, Default)]

@@ -34,11 +34,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
+use stator_dax_cache::{ItemCache, QueryCache};
+use stator_dax_cluster::Cluster;
+use stator_dax_codec::read::Projections;
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::stalls::Stalls;
+use stator_dax_upstream::{AnswerMemory, Sender, StoreAnswer, Table, TableError, Tables, Upstream};
 use stator_front::Invocation;
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
 use stator_kit::trace;
-use stator_model::{ErrorCode, Operation, PrimaryKey};
+use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
 use self::handling::Handling;
@@ -46,17 +53,10 @@ pub(crate) use self::limits::Limits;
 use self::limits::Need;
 pub(crate) use self::table_settings::TableSettings;
 pub use self::table_settings::TableTtls;
-use crate::access::{Auditor, Policies, Sender};
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::{CacheKey, ItemCache, QueryCache, TableId};
-use crate::cluster::Cluster;
+use crate::access::{Auditor, Policies};
 use crate::metrics::Metrics;
-use crate::read::Projections;
 use crate::sidecar::FeedReader;
-use crate::stalls::Stalls;
 use crate::stream_invalidation::StreamInvalidation;
-use crate::upstream::{AnswerMemory, StoreAnswer, Table, TableError, Tables, Upstream};
-use crate::wire::Members;
 
 /// The caches, and everything that the operations need beside them.
 pub(crate) struct Proxy {
@@ -72,7 +72,7 @@ pub(crate) struct Proxy {
     pub(crate) cluster: Option<Arc<Cluster>>,
     /// Only in a sidecar.
     pub(crate) feed_reader: Option<Arc<FeedReader>>,
-    /// Whether fills read consistently: see [`crate::cache`].
+    /// Whether fills read consistently: see [`stator_dax_cache`].
     pub(crate) strong_fills: bool,
     pub(crate) policies: Arc<Policies>,
     pub(crate) auditor: Auditor,
@@ -257,14 +257,4 @@ impl Proxy {
 
 fn record_table(members: &Members<'_>) {
     trace::record_table(members.text("TableName").ok().flatten().as_deref().unwrap_or("*"));
-}
-
-/// The cache key of an item.
-pub(crate) fn item_key(table: TableId, key: &PrimaryKey) -> CacheKey {
-    CacheKey::new(table, |out| write_item_key(key, out))
-}
-
-fn write_item_key(key: &PrimaryKey, out: &mut Vec<u8>) {
-    key.encode_partition(out);
-    key.encode_sort(out);
 }

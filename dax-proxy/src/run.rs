@@ -15,6 +15,9 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use stator_audit::{AuditLog, AuditWriter, Process};
+use stator_dax_cluster::Cluster;
+use stator_dax_cluster::election::LeaseError;
+use stator_dax_upstream::{KeyRenewal, Upstream, UpstreamStartError, region_of};
 use stator_front::Front;
 use stator_kit::access::CredentialsError;
 use stator_kit::clock::SharedClock;
@@ -42,14 +45,11 @@ use self::readiness::Dependencies;
 use crate::access::{Auditor, may_have_snapshot, wait_until_store_encrypts};
 use crate::attribute_lists::ListRegistry;
 use crate::clients::Clients;
-use crate::cluster::Cluster;
-use crate::cluster::election::LeaseError;
 use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
 use crate::node::PeerRequests;
 pub use crate::operations::TableTtls;
 pub use crate::sidecar::Role;
-use crate::upstream::{KeyRenewal, Upstream, UpstreamStartError, region_of};
 
 /// How often the proxy looks for changes of the credentials file and of certificates. Kubernetes takes up to a minute to
 /// bring a changed Secret to the volume, so looking more often would find nothing earlier.

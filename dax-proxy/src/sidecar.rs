@@ -32,7 +32,7 @@ pub(crate) use self::feed::Feed;
 pub(crate) use self::feed_reader::FeedReader;
 pub(crate) use self::message::{
     ENCRYPTED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedRequest, Image, Invalidation, Permit,
-    Question, SNAPSHOT_HEADER, Scope, TABLE_NAMES_BYTES_MAX,
+    SNAPSHOT_HEADER, Scope, TABLE_NAMES_BYTES_MAX,
 };
 pub(crate) use self::permits::Read;
 pub(crate) use self::pod_keys::PodKeys;

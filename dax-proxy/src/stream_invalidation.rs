@@ -31,6 +31,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Uri;
 use parking_lot::Mutex;
+use stator_dax_cache::{ItemCache, TableId};
+use stator_dax_cluster::{Cluster, Streams};
+use stator_dax_upstream::answer::Failure;
+use stator_dax_upstream::{Table, Tables, Upstream};
 use stator_kit::task::TaskOwner;
 use stator_model::Operation;
 use tokio::sync::watch;
@@ -38,11 +42,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use self::reader::StreamReader;
-use crate::answer::Failure;
-use crate::cache::{ItemCache, TableId};
-use crate::cluster::{Cluster, Streams};
 use crate::metrics::Metrics;
-use crate::upstream::{Table, Tables, Upstream};
 
 /// Pause between two reads of a shard. DynamoDB allows five reads a second.
 const READ_EVERY: Duration = Duration::from_millis(250);

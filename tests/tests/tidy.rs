@@ -97,7 +97,14 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "cli/stator",
         "admin-api audit client console consumer exchange gateway iam kit model parquet policy",
     );
-    check("dax-proxy", "access admission audit client front iam kit lease model policy");
+    check("dax-proxy/codec", "kit model");
+    check("dax-proxy/cache", "dax-codec kit model");
+    check("dax-proxy/upstream", "access audit client dax-cache dax-codec front iam kit model");
+    check("dax-proxy/cluster", "access dax-cache dax-codec dax-upstream front kit lease model");
+    check(
+        "dax-proxy",
+        "access admission audit client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
+    );
     check("operator", "admin-api client kit lease model schedule");
     check("tools/xtask", "");
     let node = root().join("storage-node");

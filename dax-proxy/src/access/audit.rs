@@ -5,13 +5,12 @@ use http::HeaderValue;
 use http::request::Parts;
 use stator_access::{audit_class, audit_failure, unauthenticated_event};
 use stator_audit::{AuditLog, Body, CacheRole, Category, Event, Identity, Source};
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::Sender;
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_kit::http::{Peer, RequestId};
 use stator_kit::rng::SharedRandom;
 use stator_model::{ApiError, Operation};
-
-use super::Sender;
-use crate::answer::{Answer, CacheOutcome};
-use crate::wire::Members;
 
 pub(crate) struct Auditor {
     pub(crate) log: AuditLog,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::{StatusCode, Uri};
 use stator_access::{Poll, SNAPSHOT_PATH, Snapshot};
+use stator_dax_upstream::{FeedError, Tables, Upstream};
 use stator_iam::is_issued_key_id;
 use stator_kit::rng::SharedRandom;
 use stator_kit::sigv4::AccessKey;
@@ -13,7 +14,6 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::{Policies, State, View};
-use crate::upstream::{FeedError, Tables, Upstream};
 
 /// A revocation holds within five seconds even if one poll is lost.
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use http::header::USER_AGENT;
 use http::request::Parts;
 use stator_access::{Authenticator, CALLER_HEADER, Identity, Requester, Route, Service};
+use stator_dax_upstream::Sender;
 use stator_iam::is_issued_key_id;
 use stator_kit::http::Peer;
 use stator_kit::sigv4::{
     Detached, Keys as _, SigV4Error, VerifierOptions, claimed_key_id, claimed_region, wrong_region,
 };
 
-use super::{Policies, Sender};
+use super::Policies;
 use crate::sidecar::PodKeys;
 
 pub(crate) struct Gate {

@@ -4,10 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use stator_access::{Identity, Requester};
+use stator_dax_cache::TableId;
+use stator_dax_codec::memo::Memo;
 use stator_model::Operation;
-
-use crate::cache::TableId;
-use crate::memo::Memo;
 
 /// What an allowed read says about later reads with the same [`Subject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

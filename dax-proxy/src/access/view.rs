@@ -8,6 +8,8 @@ use stator_access::{
     Authorizer, Facts, Identity, Items, KeyDirectory, NeedsPermission as _, Permission, Requester,
     Route, Snapshot, TableRules,
 };
+use stator_dax_cache::TableId;
+use stator_dax_codec::wire::has_distinct_members;
 use stator_model::operations::{
     BatchGetItemRequest, GetItemRequest, ItemProjection, QueryRequest, ReturnConsumedCapacity,
     ScanRequest, Select,
@@ -18,9 +20,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::grants::{Grant, Grants, Subject};
-use crate::cache::TableId;
 use crate::sidecar::Scope;
-use crate::wire::has_distinct_members;
 
 /// Any of these on a table or index entitles a caller to the table's key schema.
 const SCHEMA_ACTIONS: [&str; 10] = [
@@ -50,7 +50,7 @@ const REQUEST_KEYS: [KeyKind; 7] = [
 
 pub(crate) struct View {
     pub(crate) digest: String,
-    /// When this view arrived. Its rules apply only to tables confirmed since then: see [`crate::upstream::Tables::confirm`].
+    /// When this view arrived. Its rules apply only to tables confirmed since then: see [`stator_dax_upstream::Tables::confirm`].
     pub(crate) received: Instant,
     /// Whether any table is closed or has a resource policy.
     pub(crate) limits_administrators: bool,

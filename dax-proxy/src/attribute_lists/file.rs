@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::{hmac, pbkdf2};
+use stator_dax_codec::native::{AttributeList, ListId};
 
 use crate::identity::IdentityError;
-use crate::native::{AttributeList, ListId};
 
 /// Version 2 has another name, so that an older release still starts.
 pub(super) const FILE_NAME: &str = "attribute-lists-2";
@@ -306,13 +306,14 @@ fn parse_payload(payload: &[u8]) -> Option<AttributeList> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::attribute_lists::tests::{SAME, list};
+    use crate::attribute_lists::tests::list;
+    use stator_dax_codec::native::SAME;
 
     #[test]
     fn version_1_stays_until_encryption_and_both_versions_are_frozen() {
         let (directory, lists) = (tempfile::tempdir().unwrap(), [list(&["a", "bc"]), list(&["d"])]);
         let records = lists.each_ref().map(|list| record(&payload(list))).concat();
-        crate::frozen::hold_bytes("attribute lists", "records", &records);
+        stator_dax_codec::frozen::hold_bytes("attribute lists", "records", &records);
         let plain = directory.path().join(PLAIN_FILE_NAME);
         let released = [PLAIN_HEADER, &records].concat();
         for (count, list) in lists.iter().enumerate() {
@@ -331,7 +332,7 @@ mod tests {
             }
             assert!(lists.iter().all(|list| file.find(list.id).as_ref() == Some(list)));
             assert!(!plain.exists());
-            crate::frozen::hold_bytes(
+            stator_dax_codec::frozen::hold_bytes(
                 "attribute lists",
                 "version 2",
                 &fs::read(directory.path().join(FILE_NAME)).unwrap(),

@@ -6,11 +6,11 @@ use http::request::Parts;
 use http_body_util::Full;
 use stator_access::{Service, not_verified};
 use stator_audit::Source;
+use stator_dax_upstream::AnswerMemory;
 use stator_front::OtherProtocol;
 use stator_kit::memory::Reservation;
 
 use super::Clients;
-use crate::upstream::AnswerMemory;
 
 impl Clients {
     pub(super) async fn answer_auto_scaling(

@@ -12,6 +12,8 @@ use hyper::body::Incoming;
 use stator_access::not_verified;
 use stator_admission::Outcome;
 use stator_audit::Source;
+use stator_dax_upstream::Question;
+use stator_dax_upstream::answer::Answer;
 use stator_front::{
     ApiAnswer, ApiCall, Invocation, OtherCall, OtherProtocol, REPEATED, REPEATED_HEADER, Received,
     decompressed, operation, read_request,
@@ -24,10 +26,9 @@ use tokio::time::Instant;
 
 use super::sidecars::answer_question;
 use super::{Clients, SidecarService};
-use crate::answer::Answer;
 use crate::operations::Call;
 use crate::operations::handling::Handling;
-use crate::sidecar::{FEED_PATH, Question};
+use crate::sidecar::FEED_PATH;
 
 const CACHE: HeaderName = HeaderName::from_static("x-stator-cache");
 

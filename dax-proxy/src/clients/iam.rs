@@ -9,13 +9,13 @@ use http::{Response, StatusCode};
 use http_body_util::Full;
 use stator_access::{Identity, Requester, Service, not_verified};
 use stator_audit::Source;
+use stator_dax_upstream::AnswerMemory;
 use stator_front::{OtherProtocol, query_refusal};
 use stator_iam::Call;
 use stator_kit::access::Principal;
 use stator_kit::memory::Reservation;
 
 use super::Clients;
-use crate::upstream::AnswerMemory;
 
 impl Clients {
     pub(super) async fn answer_iam(

@@ -17,6 +17,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use stator_access::{Identity, Requester};
 use stator_admission::Outcome;
+use stator_dax_codec::native::{
+    AttributeList, AttributeLists as _, FrameError, ListId, Maps, Method, NO_ERROR,
+    REQUEST_BYTES_MAX, Request, Scanner, encode_endpoints, encode_error, encode_key_schema,
+    encode_list_id, encode_names, frame_header,
+};
+use stator_dax_codec::read::Projections;
+use stator_dax_upstream::Sender;
 use stator_front::REQUEST_COPIES;
 use stator_kit::memory::{BUFFER_BYTES, Intake, Pace, PacedWrites, Reservation, TooSlow};
 use stator_model::{ApiError, Operation};
@@ -31,15 +38,8 @@ use self::endpoints::endpoints;
 use self::reads::Layouts;
 use self::relay::Relay;
 use super::Clients;
-use crate::access::Sender;
 use crate::attribute_lists::{ListRegistry, SAME_ID};
-use crate::native::{
-    AttributeList, AttributeLists as _, FrameError, ListId, Maps, Method, NO_ERROR,
-    REQUEST_BYTES_MAX, Request, Scanner, encode_endpoints, encode_error, encode_key_schema,
-    encode_list_id, encode_names, frame_header,
-};
 use crate::operations::handling::Handling;
-use crate::read::Projections;
 
 /// How long a preamble or a request may take to arrive once it has begun, and how long the client may take to read an
 /// answer.
@@ -135,7 +135,7 @@ struct Connection<'s> {
     /// Tracks the transfer rate of the request that is arriving.
     pace: Pace,
     maps: Maps,
-    /// From the preamble: see [`crate::native::DataRequest`].
+    /// From the preamble: see [`stator_dax_codec::native::DataRequest`].
     selects_always: bool,
 }
 

@@ -12,6 +12,11 @@ use hyper::body::Incoming;
 use serde_json::json;
 use stator_access::{Service, not_verified};
 use stator_audit::Source;
+use stator_dax_cache::lifetimes::TtlAttribute;
+use stator_dax_codec::message::{decode, encode};
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::Question;
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_kit::http::read_body;
 use stator_kit::sigv4::SigV4Error;
 use stator_model::{ApiError, Item, KeySchema, Operation, PrimaryKey, memcomparable};
@@ -22,15 +27,11 @@ use uuid::Uuid;
 
 use super::Clients;
 use crate::access::Decider;
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::lifetimes::TtlAttribute;
-use crate::message::{decode, encode};
 use crate::operations::{Call, Proxy};
 use crate::sidecar::{
-    ENCRYPTED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation, Permit, Question,
+    ENCRYPTED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation, Permit,
     SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
-use crate::wire::Members;
 
 const BODY_BYTES_MAX: usize = 1_024 + TABLE_NAMES_BYTES_MAX;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

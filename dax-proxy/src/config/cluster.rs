@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use stator_dax_cluster::peer::Peer;
 
 use super::{ConfigError, table_name};
-use crate::cluster::peer::Peer;
 use crate::run::{ClusterOptions, PrimaryOptions};
 
 /// The flags that make a node part of a cache cluster.

@@ -5,13 +5,13 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
 use http::StatusCode;
+use stator_dax_cache::{CacheKey, CachedItem, Observer, TableId};
+use stator_dax_cluster::{CacheChange, Cluster, ReplicaSessions, TableIdentity};
+use stator_dax_upstream::{Described, StoreAnswer, TableError, TablePeers};
 use stator_model::{KeyAttribute, KeySchema, ScalarType};
 use tokio::time::Instant;
 
-use crate::cache::{CacheKey, CachedItem, Observer, TableId};
-use crate::cluster::{CacheChange, Cluster, ReplicaSessions, TableIdentity};
 use crate::sidecar::{Feed, Image, Invalidation};
-use crate::upstream::{Described, StoreAnswer, TableError, TablePeers};
 
 /// Sends every change of the caches to the replicas, while this node is the primary, and to sidecars.
 pub(crate) struct ChangePublisher {

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
-
-use crate::answer::Failure;
-use crate::cache::lifetimes::LATE_WRITES_WITHIN;
-use crate::cache::{
+use stator_dax_cache::lifetimes::LATE_WRITES_WITHIN;
+use stator_dax_cache::{
     CacheKey, CachedItem, ItemCache, QueryCache, QueryPage, TableHandle, TableId, WriteOutcome,
 };
-use crate::cluster::{CacheChange, Caches, PageRules};
-use crate::message::{decode, encode};
+use stator_dax_cluster::{CacheChange, Caches, PageRules};
+use stator_dax_codec::message::{decode, encode};
+use stator_dax_upstream::Tables;
+use stator_dax_upstream::answer::Failure;
+use tokio::time::Instant;
+
 use crate::sidecar::{Feed, Image, Invalidation};
-use crate::upstream::Tables;
 
 /// Tables whose entries the primary has sent, and whose handles are kept for that reason.
 const SENT_TABLES_MAX: usize = 1_024;

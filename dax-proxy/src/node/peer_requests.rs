@@ -4,19 +4,18 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use stator_access::{Identity, Requester, Route, not_verified};
+use stator_dax_cluster::{Forward, PeerHandler, Purpose, TableIdentity};
+use stator_dax_codec::native::AttributeList;
+use stator_dax_upstream::answer::{Answer, throttled};
+use stator_dax_upstream::{Sender, TableError};
 use stator_kit::http::Peer;
 use stator_kit::memory::Reservation;
 use stator_model::KeyAttribute;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::access::Sender;
-use crate::answer::{Answer, throttled};
 use crate::attribute_lists::ListRegistry;
-use crate::cluster::{Forward, PeerHandler, Purpose, TableIdentity};
-use crate::native::AttributeList;
 use crate::operations::{Call, Proxy};
-use crate::upstream::TableError;
 
 pub(crate) struct PeerRequests {
     pub(crate) proxy: Arc<Proxy>,

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::TableId;
+use stator_dax_codec::read::ReadRequest;
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::{Sender, Table};
 use stator_model::{ApiError, ErrorCode, Operation};
 use stator_policy::KeyKind;
 use tokio::time::Instant;
 
 use super::{Call, Proxy, handling};
-use crate::access::{Access, Decider, Sender, View};
-use crate::answer::Answer;
-use crate::cache::TableId;
-use crate::read::ReadRequest;
+use crate::access::{Access, Decider, View};
 use crate::sidecar::Read;
-use crate::upstream::Table;
-use crate::wire::Members;
 
 impl Proxy {
     /// Every read asks this or [`Self::admits_at_once`] before it looks into a cache or joins a fill. After `false`, it is passed on.

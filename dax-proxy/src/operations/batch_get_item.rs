@@ -6,6 +6,12 @@
 
 mod request;
 
+use stator_dax_cache::item_cache::{FillResult, Flight, joined};
+use stator_dax_cache::{Age, CachedItem, FillStart, FillTicket};
+use stator_dax_codec::read::ReadRequest;
+use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, batch_parts, parse_read};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::{Sender, StoreAnswer};
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
@@ -15,13 +21,6 @@ use super::limits::Need;
 use super::reads::{ANSWER_BYTES_MAX, Content, Found, FoundItems, FoundPart};
 use super::shared_fills::Fetch;
 use super::{Call, Proxy};
-use crate::access::Sender;
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::item_cache::{FillResult, Flight, joined};
-use crate::cache::{Age, CachedItem, FillStart, FillTicket};
-use crate::read::ReadRequest;
-use crate::upstream::StoreAnswer;
-use crate::wire::{Members, ObjectWriter, ReadCapacity, batch_parts, parse_read};
 
 /// How often a key is tried if the requests that fetch it go away. After this the key is answered as unprocessed.
 const ROUNDS_MAX: usize = 3;

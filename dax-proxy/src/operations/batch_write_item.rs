@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
+use stator_dax_cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket, item_key};
+use stator_dax_codec::wire::{Members, ObjectWriter, array, item_json, parse_item};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::operations::BatchWriteItemRequest;
 use stator_model::{ApiError, KeySchema, PrimaryKey};
 use tokio::time::Instant;
 
 use super::write::outcome_of_silence;
-use super::{Call, Proxy, item_key};
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket};
-use crate::upstream::{AnswerMemory, StoreAnswer, Table};
-use crate::wire::{Members, ObjectWriter, array, item_json, parse_item};
+use super::{Call, Proxy};
 
 /// The store refuses more than 25 requests. This only bounds the work of the proxy.
 const REQUESTS_MAX: usize = 1_000;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use stator_dax_cache::{CachedItem, item_key};
+use stator_dax_codec::wire::{Members, parse_item, parse_item_bytes};
+use stator_dax_upstream::Table;
 use stator_model::expression::{ConditionExpression, ExpressionContext, ExpressionKind};
 use stator_model::operations::TransactWriteItem;
 use stator_model::value::items_data_equal;
 use stator_model::{Item, PrimaryKey};
 use tokio::time::Instant;
 
-use super::{Proxy, item_key};
-use crate::cache::CachedItem;
-use crate::upstream::Table;
-use crate::wire::{Members, parse_item, parse_item_bytes};
+use super::Proxy;
 
 /// What the store's refusal says about an item. The default says only that it has failed some condition.
 #[derive(Default)]

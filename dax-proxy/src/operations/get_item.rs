@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::item_cache::{FillResult, joined};
+use stator_dax_cache::{Age, CacheKey, CachedItem, FillStart, item_key};
+use stator_dax_cluster::Fill;
+use stator_dax_codec::read::ReadRequest;
+use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, item_json};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::{StoreAnswer, Table};
 use stator_model::{Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::limits::Need;
 use super::reads::{Content, Found, FoundItems, FoundPart};
 use super::shared_fills::{Fetch, fill_of_table};
-use super::{Call, Proxy, item_key};
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::item_cache::{FillResult, joined};
-use crate::cache::{Age, CacheKey, CachedItem, FillStart};
-use crate::cluster::Fill;
-use crate::read::ReadRequest;
-use crate::upstream::{StoreAnswer, Table};
-use crate::wire::{Members, ObjectWriter, ReadCapacity, item_json};
+use super::{Call, Proxy};
 
 /// Where the cache keeps the item, or would keep it.
 struct Entry<'r> {

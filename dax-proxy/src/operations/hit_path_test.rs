@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use stator_access::Requester;
+use stator_dax_cache::store::MokaStore;
+use stator_dax_cache::{CachedItem, TableId, WriteOutcome, item_key};
+use stator_dax_codec::wire::item_json;
+use stator_dax_upstream::{Endpoints, OwnKey, UpstreamOptions};
 use stator_kit::clock::SystemWallClock;
 use stator_kit::sigv4::AccessKey;
 use stator_model::{AttributeValue, Item, KeyAttribute, KeySchema, ScalarType};
 
 use super::*;
 use crate::access::State;
-use crate::cache::store::MokaStore;
-use crate::cache::{CachedItem, WriteOutcome};
-use crate::upstream::{Endpoints, OwnKey, UpstreamOptions};
-use crate::wire::item_json;
 
 fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
     let tasks = TaskOwner::new("test");

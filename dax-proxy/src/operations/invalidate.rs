@@ -1,12 +1,13 @@
 //! Invalidates a table or an item on request, after a change that has bypassed the cache.
 
+use stator_dax_cache::item_key;
+use stator_dax_cluster::CacheChange;
+use stator_dax_codec::wire::{Members, parse_item};
+use stator_dax_upstream::answer::Answer;
 use stator_model::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
-use super::{Call, Proxy, item_key};
-use crate::answer::Answer;
-use crate::cluster::CacheChange;
-use crate::wire::{Members, parse_item};
+use super::{Call, Proxy};
 
 impl Proxy {
     /// Drops the item with the request's `Key`, or else all entries of its table. Returns when no node serves them any more.

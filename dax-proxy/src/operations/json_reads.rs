@@ -4,16 +4,18 @@ use std::borrow::Cow;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use stator_dax_cache::{CachedItem, QueryPage};
+use stator_dax_codec::read::{CapacityMode, ReadRequest, TableItems};
+use stator_dax_codec::wire::{
+    Members, ObjectWriter, ReadCapacity, array, batch_parts, item_json, parse_read,
+};
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_model::json::{Object, write_list};
 use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
 
 use super::reads::{Content, Found, FoundItems};
 use super::{Call, Proxy};
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{CachedItem, QueryPage};
-use crate::read::{CapacityMode, ReadRequest, TableItems};
-use crate::wire::{Members, ObjectWriter, ReadCapacity, array, batch_parts, item_json, parse_read};
 
 impl Proxy {
     pub(super) async fn read_json(&self, call: &Call) -> Result<Answer, Answer> {

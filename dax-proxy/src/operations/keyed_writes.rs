@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::{CacheKey, WriteOutcome, WriteTicket, item_key};
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::{ErrorCode, PrimaryKey};
 use tokio::time::Instant;
 
 use super::failed_conditions::FailedCondition;
 use super::write::outcome_of_silence;
-use super::{Call, Proxy, item_key, statements};
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{CacheKey, WriteOutcome, WriteTicket};
-use crate::upstream::{AnswerMemory, StoreAnswer, Table};
+use super::{Call, Proxy, statements};
 
 /// What one part of a request writes.
 pub(super) struct Target {

@@ -1,13 +1,13 @@
 //! Keeps clients from writing the table with the cluster's lease. A forged lease could make two nodes the primary.
 
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::plain_name;
 use stator_model::operations::TransactWriteItemsRequest;
 use stator_model::{ApiError, ErrorCode};
 
 use super::handling::Handling;
 use super::tables_written::{TablesWritten, table_of_operation};
 use super::{Call, Proxy, statements};
-use crate::upstream::plain_name;
-use crate::wire::Members;
 
 impl Proxy {
     /// Refuses a write of the lease's table, and a statement that may be one.

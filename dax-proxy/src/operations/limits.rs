@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use stator_access::Identity;
 use stator_admission::{Admission, AdmissionMetrics, Outcome, Request, Ticket, id_of};
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::Sender;
+use stator_dax_upstream::answer::{Answer, throttled};
 use stator_kit::task::boxed;
 use stator_model::{ApiError, ErrorCode, Operation};
 use tokio::sync::Semaphore;
@@ -12,9 +15,6 @@ use tokio::time::Instant;
 
 use super::handling::Handling;
 use super::{Call, Proxy};
-use crate::access::Sender;
-use crate::answer::{Answer, throttled};
-use crate::wire::Members;
 
 /// The longest wait for admission. It is the store's own deadline.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -161,7 +161,7 @@ impl Proxy {
         })
     }
 
-    /// Refuses a write that may have waited through a stall of this process: see [`crate::stalls`].
+    /// Refuses a write that may have waited through a stall of this process: see [`stator_dax_upstream::stalls`].
     pub(super) fn check_not_delayed(&self, received: Instant) -> Result<(), ApiError> {
         match self.stalls.has_delayed(received, Instant::now()) {
             false => Ok(()),

@@ -1,11 +1,11 @@
 //! Decides how a missing page is read, and which writes end it (ADR 0071).
 
+use stator_dax_cache::{CacheKey, PageScope, Partition};
+use stator_dax_upstream::Table;
 use stator_model::operations::{Authorized, QueryRequest};
 use stator_model::{Operation, memcomparable};
 
 use super::{Call, Proxy};
-use crate::cache::{CacheKey, PageScope, Partition};
-use crate::upstream::Table;
 
 /// What this process knows about writes, and promises for pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

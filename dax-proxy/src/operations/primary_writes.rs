@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_access::{AS_COMPONENT, Identity};
+use stator_dax_cache::CacheKey;
+use stator_dax_cluster::peer::Peer;
+use stator_dax_cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, WriteTarget};
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::{Sender, Table};
 use stator_kit::access::Principal;
 use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::{Call, Proxy};
-use crate::access::Sender;
-use crate::answer::Answer;
-use crate::cache::CacheKey;
-use crate::cluster::peer::Peer;
-use crate::cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, WriteTarget};
-use crate::upstream::Table;
-use crate::wire::Members;
 
 /// How long a write looks for a primary that takes it. A promotion takes less than three seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);

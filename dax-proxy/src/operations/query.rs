@@ -4,6 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use stator_dax_cache::item_cache::joined;
+use stator_dax_cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
+use stator_dax_codec::read::TablePage;
+use stator_dax_codec::wire::{Members, ReadCapacity};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
@@ -11,12 +17,6 @@ use super::limits::Need;
 use super::page_plan::Source;
 use super::reads::{Content, Found};
 use super::{Call, Proxy};
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::item_cache::joined;
-use crate::cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
-use crate::read::TablePage;
-use crate::upstream::{AnswerMemory, StoreAnswer, Table};
-use crate::wire::{Members, ReadCapacity};
 
 /// A Query or Scan that the cache cannot answer from a stored page.
 struct Miss<'a> {

@@ -4,17 +4,16 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::{CacheKey, CachedItem, QueryPage, item_key, write_item_key};
+use stator_dax_codec::read::{Few, RawKey, ReadRequest, TableItems, Target};
+use stator_dax_codec::wire::ReadCapacity;
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::{Sender, StoreAnswer, Table};
 use stator_model::Operation;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Call, Proxy, item_key, write_item_key};
-use crate::access::Sender;
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{CacheKey, CachedItem, QueryPage};
-use crate::read::{Few, RawKey, ReadRequest, TableItems, Target};
-use crate::upstream::{StoreAnswer, Table};
-use crate::wire::ReadCapacity;
+use super::{Call, Proxy};
 
 /// Most bytes of items in one answer; other keys are unprocessed (docs/internals/dynamodb.md, "Batches"). This counts
 /// JSON, which is never smaller than what DynamoDB counts.

@@ -8,18 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use stator_dax_cache::{Age, CacheKey};
+use stator_dax_cluster::{Fill, FillOfTable, Filled, Purpose};
+use stator_dax_codec::message::{decode, encode};
+use stator_dax_codec::wire::parse_read;
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::{AnswerMemory, Sender, StoreAnswer, Table};
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
 
 use super::{Call, Proxy, json_reads};
-use crate::access::Sender;
-use crate::answer::{Answer, CacheOutcome, Failure};
-use crate::cache::{Age, CacheKey};
-use crate::cluster::{Fill, FillOfTable, Filled, Purpose};
-use crate::message::{decode, encode};
-use crate::upstream::{AnswerMemory, StoreAnswer, Table};
-use crate::wire::parse_read;
 
 /// A read of whole items.
 pub(super) struct Fetch<'a> {
@@ -52,7 +51,7 @@ impl Proxy {
                 request_id: forwarded.request_id,
                 is_repeated: false,
             }),
-            Err(_) => Err(Failure::Upstream(crate::upstream::UpstreamError::NoMemory)),
+            Err(_) => Err(Failure::Upstream(stator_dax_upstream::UpstreamError::NoMemory)),
         };
         let elapsed = Duration::from_millis(age_millis).saturating_add(asked.elapsed());
         Some((answered, Age { elapsed, is_brief }))

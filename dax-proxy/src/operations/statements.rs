@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::{AnswerMemory, StoreAnswer};
 use stator_model::operations::{
     BatchExecuteStatementRequest, ExecuteStatementRequest, ExecuteTransactionRequest,
 };
@@ -17,8 +19,6 @@ use tokio::time::Instant;
 use super::keyed_writes::{PartOutcome, Target};
 use super::tables_written::TablesWritten;
 use super::{Call, Proxy};
-use crate::answer::Answer;
-use crate::upstream::{AnswerMemory, StoreAnswer};
 
 impl Proxy {
     /// Sends statements, and drops what they write.

@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
+use stator_dax_cache::TableHandle;
+use stator_dax_cache::lifetimes::TtlAttribute;
+use stator_dax_codec::wire::ObjectWriter;
+use stator_dax_upstream::{Question, Sender, StoreAnswer, Table, TableUse, Upstream};
 use stator_kit::clock::SharedClock;
 use stator_model::{ErrorCode, Operation};
 
 use super::Proxy;
-use crate::access::Sender;
-use crate::cache::TableHandle;
-use crate::cache::lifetimes::TtlAttribute;
-use crate::sidecar::Question;
-use crate::upstream::{StoreAnswer, Table, TableUse, Upstream};
-use crate::wire::ObjectWriter;
 
 /// TTLs by table name. `None` means what it means for the cache's own TTL.
 pub type TableTtls = BTreeMap<String, Option<Duration>>;

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use stator_dax_cache::TableId;
+use stator_dax_cluster::CacheChange;
+use stator_dax_codec::wire::Members;
+use stator_dax_upstream::AnswerMemory;
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_model::Operation;
 use tokio::time::Instant;
 
 use super::keyed_writes::Target;
 use super::write::is_refused;
 use super::{Call, Proxy, record_table, statements};
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::TableId;
-use crate::cluster::CacheChange;
-use crate::upstream::AnswerMemory;
-use crate::wire::Members;
 
 /// The members of an UpdateTable that change neither items nor pages.
 const SETTINGS: [&str; 9] = [

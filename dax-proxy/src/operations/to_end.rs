@@ -6,10 +6,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
+use stator_dax_upstream::abandoned;
 use stator_kit::task::TaskOwner;
 use tokio::runtime::Handle;
-
-use crate::upstream::abandoned;
 
 /// A future that moves to a task of its own if it is dropped before its end.
 pub(super) struct ToEnd<'t, T: 'static> {

@@ -6,6 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use stator_dax_cache::{WriteOutcome, WriteTicket, item_key};
+use stator_dax_codec::wire::{ObjectWriter, array, item_json};
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_kit::memory::Reservation;
 use stator_model::error::CancellationCode;
 use stator_model::operations::{
@@ -17,11 +21,7 @@ use tracing::debug;
 
 use super::failed_conditions::FailedCondition;
 use super::write::outcome_of_silence;
-use super::{Call, Proxy, item_key};
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{WriteOutcome, WriteTicket};
-use crate::upstream::{AnswerMemory, StoreAnswer, Table};
-use crate::wire::{ObjectWriter, array, item_json};
+use super::{Call, Proxy};
 
 /// An item that a transaction writes.
 struct Written {

@@ -2,6 +2,9 @@
 //!
 //! The primary may have died before it sent the change to anybody, and the next primary may hold what was there before.
 
+use stator_dax_cache::{CacheKey, item_key};
+use stator_dax_cluster::CacheChange;
+use stator_dax_codec::wire::{Members, parse_item};
 use stator_model::operations::{
     BatchWriteItemRequest, TransactWriteAction, TransactWriteItemsRequest, WriteRequest,
 };
@@ -11,10 +14,7 @@ use tokio::time::Instant;
 use super::handling::Handling;
 use super::keyed_writes::Target;
 use super::tables_written::TablesWritten;
-use super::{Call, Proxy, item_key, statements};
-use crate::cache::CacheKey;
-use crate::cluster::CacheChange;
-use crate::wire::{Members, parse_item};
+use super::{Call, Proxy, statements};
 
 impl Proxy {
     /// What all nodes must drop.

@@ -11,16 +11,16 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::{CachedItem, WriteOutcome};
+use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item};
+use stator_dax_upstream::StoreAnswer;
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_front::Invocation;
 use tokio::time::Instant;
 
 use super::updated_new::UpdatedNew;
 use super::write::{OnSuccess, Write, in_item_write};
 use super::{Call, Proxy};
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{CachedItem, WriteOutcome};
-use crate::upstream::StoreAnswer;
-use crate::wire::{Members, MembersError, item_json, parse_item};
 
 /// How to derive the caller's answer from the store's.
 enum Derive {

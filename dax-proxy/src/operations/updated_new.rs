@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use stator_dax_codec::wire::{Members, item_json, parse_item};
 use stator_model::expression::{DocumentPath, ExpressionContext, PathElement, UpdateExpression};
 use stator_model::{AttributeValue, Item};
-
-use crate::wire::{Members, item_json, parse_item};
 
 /// An update whose UPDATED_NEW depends only on the new item.
 pub(super) struct UpdatedNew(UpdateExpression);

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use stator_dax_cache::{CachedItem, WriteOutcome, item_key};
+use stator_dax_cluster::CacheChange;
+use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item, plain_item};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, throttled};
+use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
 use stator_front::Invocation;
 use stator_kit::trace::Trace;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation, PrimaryKey};
@@ -11,12 +16,7 @@ use tokio::time::Instant;
 
 use super::failed_conditions::FailedCondition;
 use super::to_end::ToEnd;
-use super::{Call, Proxy, item_key};
-use crate::answer::{Answer, CacheOutcome, throttled};
-use crate::cache::{CachedItem, WriteOutcome};
-use crate::cluster::CacheChange;
-use crate::upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
-use crate::wire::{Members, MembersError, item_json, parse_item, plain_item};
+use super::{Call, Proxy};
 
 /// After an acknowledged write: the new entry of the key, and the caller's answer.
 pub(super) type OnSuccess = Box<dyn FnOnce(StoreAnswer) -> (WriteOutcome, Answer) + Send>;

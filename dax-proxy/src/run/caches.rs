@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
+use stator_dax_cache::store::MokaStore;
+use stator_dax_cache::{ItemCache, Observer, QueryCache};
+use stator_dax_cluster::{Cluster, PageRules, ReplicaSessions};
+use stator_dax_upstream::answer::Failure;
+use stator_dax_upstream::stalls::Stalls;
+use stator_dax_upstream::{
+    Endpoints, OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError,
+};
+
 use super::{Base, CacheOptions, CoherenceOptions, Options, PrimaryOptions, UpstreamKey};
 use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
-use crate::answer::Failure;
-use crate::cache::store::MokaStore;
-use crate::cache::{ItemCache, Observer, QueryCache};
-use crate::cluster::{Cluster, PageRules, ReplicaSessions};
 use crate::metrics::{SidecarCollector, UsageCollector};
 use crate::node::ChangePublisher;
 use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::{Feed, FeedReader};
-use crate::stalls::Stalls;
 use crate::stream_invalidation::{StreamInvalidation, streams_endpoint};
-use crate::upstream::{
-    Endpoints, OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError,
-};
 
 /// The endpoints behind the caches.
 pub(super) struct Stores {

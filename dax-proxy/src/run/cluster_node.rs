@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use stator_dax_cluster::election::Electorate;
+use stator_dax_cluster::{Cluster, ClusterParts, HttpTransport, Member, TableLease};
 use stator_kit::tls::{
     ALPN_HTTP1, MutualTls, ReloadingClientConfig, ReloadingServerConfig, TlsFiles,
 };
@@ -11,8 +13,6 @@ use tokio::net::TcpListener;
 use super::caches::Caches;
 use super::ports::{Addresses, Ports};
 use super::{Base, ClusterOptions, FILES_INTERVAL, PrimaryOptions, StartError};
-use crate::cluster::election::Electorate;
-use crate::cluster::{self, Cluster, ClusterParts, HttpTransport, Member, TableLease};
 use crate::metrics::ClusterCollector;
 use crate::node::{LocalCaches, PeerRequests};
 
@@ -103,17 +103,26 @@ impl ClusterNode {
             #[cfg(feature = "kubernetes")]
             PrimaryOptions::Kubernetes(name) => {
                 let clock = Arc::clone(&base.clock);
-                let lease = cluster::kubernetes::KubernetesLease::in_cluster(&name, clock).await?;
+                let lease =
+                    stator_dax_cluster::kubernetes::KubernetesLease::in_cluster(&name, clock)
+                        .await?;
                 Electorate::Lease(Box::new(lease))
             }
             #[cfg(not(feature = "kubernetes"))]
             PrimaryOptions::Kubernetes(_) => {
                 let problem = "this program was built without the feature `kubernetes`";
-                return Err(cluster::election::LeaseError(problem.to_owned()).into());
+                return Err(stator_dax_cluster::election::LeaseError(problem.to_owned()).into());
             }
         };
         let (requests, memory) = (Arc::new(requests), base.memory.clone());
-        cluster::serve(listener, tls, Arc::clone(&cluster), requests, memory, &base.tasks);
+        stator_dax_cluster::serve(
+            listener,
+            tls,
+            Arc::clone(&cluster),
+            requests,
+            memory,
+            &base.tasks,
+        );
         cluster.start(electorate);
         Ok(())
     }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use http::Uri;
 use stator_audit::AuditOptions;
+use stator_dax_cluster::election::LeaseStore;
+use stator_dax_cluster::peer::Peer;
 use stator_kit::sigv4::AccessKey;
 
-use crate::cluster::election::LeaseStore;
-use crate::cluster::peer::Peer;
 use crate::operations::TableTtls;
 use crate::sidecar::Role;
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
+use stator_dax_cluster::Cluster;
+use stator_dax_upstream::Upstream;
 use stator_kit::access::CredentialsStore;
 use stator_kit::ops::Readiness;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::access::Policies;
-use crate::cluster::Cluster;
-use crate::upstream::Upstream;
 
 /// How long a new node stays unready without a session. Cluster DNS usually serves a replaced pod's old address for up to 30 s.
 const SESSION_WAIT_MAX: Duration = Duration::from_secs(60);

@@ -6,6 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::StatusCode;
+use stator_dax_cache::hits_until::HitsUntil;
+use stator_dax_cache::{CacheKey, ItemCache, TableId};
+use stator_dax_codec::message::{MessageError, decode, encode};
+use stator_dax_upstream::answer::Failure;
+use stator_dax_upstream::{FeedError, Tables, Upstream};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
@@ -14,12 +19,7 @@ use super::message::{
     Invalidation, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 use super::permits::Permits;
-use crate::answer::Failure;
-use crate::cache::{CacheKey, ItemCache, TableId};
-use crate::hits_until::HitsUntil;
-use crate::message::{MessageError, decode, encode};
 use crate::metrics::Metrics;
-use crate::upstream::{FeedError, Tables, Upstream};
 
 /// How long hits are served after the sidecar has sent a question that was answered well.
 const HEARTBEAT: Duration = Duration::from_secs(1);

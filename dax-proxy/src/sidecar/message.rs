@@ -1,16 +1,15 @@
 //! What a sidecar and a cache node send each other: a POST to [`FEED_PATH`] on the port for clients, signed like any
 //! request.
 //!
-//! The bodies have the same form as the messages between cache nodes ([`crate::message`], `docs/internals/formats.md`).
+//! The bodies have the same form as the messages between cache nodes ([`stator_dax_codec::message`], `docs/internals/formats.md`).
 
 use std::collections::BTreeMap;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::HeaderName;
 use serde::{Deserialize, Serialize};
+use stator_dax_cache::{CachedItem, TableId};
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::cache::{CachedItem, TableId};
 
 pub(crate) const FEED_PATH: &str = "/v1/follow";
 
@@ -21,21 +20,9 @@ pub(crate) const ENCRYPTED_HEADER: HeaderName = HeaderName::from_static("x-stato
 /// In an answer of the feed, if the node has fresh queries. The sidecar then has them, too.
 pub(crate) const FRESH_QUERIES_HEADER: HeaderName =
     HeaderName::from_static("x-stator-fresh-queries");
-const QUESTION_HEADER: HeaderName = HeaderName::from_static("x-stator-question");
 
 /// With an issued key, the names of the sidecar's tables follow the [`FeedRequest`]. Other tables are reported only as a whole.
 pub(crate) const TABLE_NAMES_BYTES_MAX: usize = 4_096;
-
-/// Marks a DynamoDB request that the node does not execute.
-#[derive(Clone, Copy)]
-pub(crate) enum Question {
-    /// On a read. The answer is a [`Permit`].
-    Permit,
-    /// On DescribeTable. The answer has only id, key schema and TTL attribute, and any right on the table is enough.
-    Schema,
-    /// On GetItem or DescribeTable, from `dax-proxy invalidate`. The node drops the item or the table.
-    Invalidate,
-}
 
 /// In JSON.
 #[derive(Serialize, Deserialize)]
@@ -93,7 +80,7 @@ pub(crate) struct FeedAnswer {
 pub(crate) enum Invalidation {
     /// The entry of this key has changed.
     Key {
-        /// See [`crate::cache::CacheKey`].
+        /// See [`stator_dax_cache::CacheKey`].
         key: Vec<u8>,
         /// The new item.
         image: Image,
@@ -112,27 +99,6 @@ pub(crate) enum Image {
     Absent,
     /// XXH3 of the item's JSON, 128 bits, big-endian.
     Hash([u8; 16]),
-}
-
-impl Question {
-    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
-        let text = headers.get(QUESTION_HEADER)?;
-        [Self::Permit, Self::Schema, Self::Invalidate]
-            .into_iter()
-            .find(|question| text == question.as_str())
-    }
-
-    pub(crate) fn insert_into(self, headers: &mut HeaderMap) {
-        headers.insert(QUESTION_HEADER, HeaderValue::from_static(self.as_str()));
-    }
-
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Permit => "permit",
-            Self::Schema => "schema",
-            Self::Invalidate => "invalidate",
-        }
-    }
 }
 
 impl Image {
@@ -168,7 +134,7 @@ mod tests {
 
     #[test]
     fn messages_are_those_of_every_release() {
-        crate::frozen::hold::<FeedRequest>(FEED_PATH);
-        crate::frozen::hold::<FeedAnswer>("/v1/follow answer");
+        stator_dax_codec::frozen::hold::<FeedRequest>(FEED_PATH);
+        stator_dax_codec::frozen::hold::<FeedAnswer>("/v1/follow answer");
     }
 }

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use parking_lot::RwLock;
+use stator_dax_cache::TableId;
+use stator_dax_upstream::{Question, Sender, SigningKey, Tables, Upstream};
 use stator_model::Operation;
 
-use super::message::{Permit, Question, Scope};
-use crate::access::Sender;
-use crate::cache::TableId;
-use crate::upstream::{SigningKey, Tables, Upstream};
+use super::message::{Permit, Scope};
 
 /// About 4 MB. A full map is emptied.
 const DECISIONS_MAX: usize = 131_072;

@@ -14,14 +14,13 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use parking_lot::RwLock;
 use stator_audit::Session;
 use stator_client::{query, xml};
+use stator_dax_upstream::{SigningKey, Upstream};
 use stator_kit::sigv4::{AccessKey, FoundKey, Keys, Secret, SigV4Error};
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-
-use crate::upstream::{SigningKey, Upstream};
 
 const ACTION: &str = "AssumeRoleWithWebIdentity";
 /// Each process of the pod has one. Beyond this, the session that expires first loses its hits.

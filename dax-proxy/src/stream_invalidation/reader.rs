@@ -6,6 +6,11 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use stator_dax_cache::lifetimes::BRIEF;
+use stator_dax_cache::{CacheKey, CachedItem, TableHandle, item_key};
+use stator_dax_cluster::Covers;
+use stator_dax_codec::wire::parse_item_bytes;
+use stator_dax_upstream::Table;
 use stator_model::value::items_data_equal;
 use stator_model::{KeySchema, Operation};
 use tokio::sync::watch;
@@ -14,12 +19,6 @@ use tracing::{debug, info, warn};
 
 use super::streams_api::{self, ItemChange, Position, Positions, Records, Shards};
 use super::{COVER_TIMEOUT, READ_EVERY, SILENCE_MAX, StreamError, StreamInvalidation};
-use crate::cache::lifetimes::BRIEF;
-use crate::cache::{CacheKey, CachedItem, TableHandle};
-use crate::cluster::Covers;
-use crate::operations::item_key;
-use crate::upstream::Table;
-use crate::wire::parse_item_bytes;
 
 /// Pause between two searches for new shards. The children of a shard that has ended are searched for at once.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

@@ -6,14 +6,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use serde_json::json;
+use stator_dax_cache::store::MokaStore;
+use stator_dax_cache::{CacheKey, CachedItem, WriteOutcome};
+use stator_dax_upstream::Exchange;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::http::ClientError;
 use tokio::time::timeout;
 
 use super::*;
-use crate::cache::store::MokaStore;
-use crate::cache::{CacheKey, CachedItem, WriteOutcome};
-use crate::upstream::Exchange;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mood {

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use stator_dax_codec::wire::parse_item;
+use stator_dax_upstream::StoreAnswer;
 use stator_model::ErrorCode;
 use stator_model::value::Item;
 
 use super::StreamError;
-use crate::upstream::StoreAnswer;
-use crate::wire::parse_item;
 
 /// Where to begin in a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
 use minicbor::{Decoder, Encoder};
 use serde_json::{Value, json};
-use stator_dax_proxy::cluster::election::DURATION;
+use stator_dax_cluster::election::DURATION;
 use stator_dax_proxy::run::{AccessOptions, CacheOptions, Options, Running, TableTtls, TlsOptions};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_kit::http::{ClientOptions, HttpClient};

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_access::{Identity, Requester, not_verified};
+use stator_dax_codec::native::{AuthFailure, Authorization};
+use stator_dax_upstream::Sender;
 use stator_kit::http::Peer;
 use stator_kit::sigv4::{Detached, SigV4Error};
 use tokio::time::Instant;
 
 use super::NativeService;
-use crate::access::Sender;
-use crate::native::{AuthFailure, Authorization};
 
 /// Clients authorise again after half of five minutes, or after three quarters. This is twice five minutes.
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -53,7 +53,7 @@ impl NativeService {
         let (gate, auditor) = (&self.clients.gate, &self.clients.proxy.auditor);
         if let Err(refusal) = self.clients.check_transport() {
             auditor.refuse_connection(&authorization.access_key_id, &refusal);
-            return Authorized::No(crate::native::encode_error(&refusal).into());
+            return Authorized::No(stator_dax_codec::native::encode_error(&refusal).into());
         }
         let Ok(string_to_sign) = str::from_utf8(&authorization.string_to_sign) else {
             return self.unsigned();

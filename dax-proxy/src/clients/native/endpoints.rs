@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use crate::cluster::Member;
-use crate::native::Endpoint;
+use stator_dax_cluster::Member;
+use stator_dax_codec::native::Endpoint;
 
 /// The port that a client has connected to.
 #[derive(Clone, Copy, Debug)]

@@ -7,6 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
+use stator_dax_codec::native::{
+    AttributeLists, DataRequest, Encoded, ListId, Maps, Method, Shape, Translated, encode_answer,
+    encode_failure, joined, next_part,
+};
+use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::{Sender, TableError};
 use stator_front::reserve_for_json;
 use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
@@ -15,15 +21,8 @@ use tokio::time::Instant;
 
 use super::NativeService;
 use super::reads::NativeRead;
-use crate::access::Sender;
-use crate::answer::Answer;
 use crate::attribute_lists::ListRegistry;
-use crate::native::{
-    AttributeLists, DataRequest, Encoded, ListId, Maps, Method, Shape, Translated, encode_answer,
-    encode_failure, joined, next_part,
-};
 use crate::operations::Call;
-use crate::upstream::TableError;
 
 /// Pauses before the node sends again what a BatchWriteItem has left unprocessed: a second and a half in all.
 const PAUSES: [Duration; 5] = [

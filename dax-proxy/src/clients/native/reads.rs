@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use stator_dax_cache::{CachedItem, QueryPage, TableId};
+use stator_dax_codec::memo::Memo;
+use stator_dax_codec::native::{
+    AnswerItem, AttributeLists as _, BatchPart, Consumed, DataRequest, Layout, ListId, Maps,
+    NO_ERROR, Packer, batch_answer, item_answer, page_answer,
+};
+use stator_dax_codec::read::{ReadRequest, TableItems, TablePage, Target};
+use stator_dax_codec::wire::{ReadCapacity, parse_item_bytes};
+use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::{Sender, Table};
 use stator_kit::memory::Reservation;
 use stator_model::{ApiError, Operation};
 
 use super::NativeService;
-use crate::access::Sender;
-use crate::answer::{Answer, CacheOutcome};
-use crate::cache::{CachedItem, QueryPage, TableId};
-use crate::memo::Memo;
-use crate::native::{
-    AnswerItem, AttributeLists as _, BatchPart, Consumed, DataRequest, Layout, ListId, Maps,
-    NO_ERROR, Packer, batch_answer, item_answer, page_answer,
-};
 use crate::operations::reads::{Content, FoundItems, FoundPart};
-use crate::read::{ReadRequest, TableItems, TablePage, Target};
-use crate::upstream::Table;
-use crate::wire::{ReadCapacity, parse_item_bytes};
 
 /// The layouts that packed items share. A forgotten one lives on in its items.
 pub(crate) type Layouts = Memo<(TableId, ListId), Arc<Layout>, 4_096>;

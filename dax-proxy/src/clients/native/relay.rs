@@ -13,15 +13,15 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::FutureExt as _;
+use stator_dax_codec::native::{FRAME_HEADER_BYTES, Method, REQUEST_BYTES_MAX, Scanner};
+use stator_dax_upstream::{AnswerMemory, RawConnection, Upstream, UpstreamError};
 use stator_kit::memory::{Intake, Reservation};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::READ_BYTES;
-use crate::native::{FRAME_HEADER_BYTES, Method, REQUEST_BYTES_MAX, Scanner};
 use crate::operations::answer_memory;
-use crate::upstream::{AnswerMemory, RawConnection, Upstream, UpstreamError};
 
 /// From a request to its whole answer. A cache node may have to send a batch several times.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
+use stator_dax_cache::{CacheKey, CachedItem, item_key};
+use stator_dax_cluster::Fill;
+use stator_dax_codec::read::{CapacityMode, ReadRequest, TableItems};
+use stator_dax_codec::wire::{Members, ObjectWriter, array, batch_parts, item_json, parse_item};
+use stator_dax_upstream::Table;
+use stator_dax_upstream::answer::Answer;
 use tokio::time::Instant;
 
 use super::KeyState;
-use crate::answer::Answer;
-use crate::cache::{CacheKey, CachedItem};
-use crate::cluster::Fill;
+use crate::operations::Proxy;
 use crate::operations::shared_fills::fill_of_table;
-use crate::operations::{Proxy, item_key};
-use crate::read::{CapacityMode, ReadRequest, TableItems};
-use crate::upstream::Table;
-use crate::wire::{Members, ObjectWriter, array, batch_parts, item_json, parse_item};
 
 pub(super) struct BatchRequest<'a> {
     /// Tables that may be served from the cache.

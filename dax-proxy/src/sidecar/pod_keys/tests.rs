@@ -4,15 +4,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use parking_lot::Mutex;
+use stator_dax_cache::ItemCache;
+use stator_dax_cache::store::MokaStore;
+use stator_dax_upstream::{Exchange, Tables};
 use stator_kit::clock::SystemWallClock;
 use stator_kit::http::ClientError;
 use tokio::time::Instant;
 
 use super::*;
-use crate::cache::ItemCache;
-use crate::cache::store::MokaStore;
 use crate::sidecar::{FEED_PATH, FeedReader};
-use crate::upstream::{Exchange, Tables};
 
 /// Most of the hour that a session lasts.
 const MOST_OF_A_SESSION: Duration = Duration::from_secs(45 * 60);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use stator_dax_proxy::cluster::election::{LeaseError, LeaseRecord, LeaseStore};
+use stator_dax_cluster::election::{LeaseError, LeaseRecord, LeaseStore};
 use stator_kit::task::TaskOwner;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

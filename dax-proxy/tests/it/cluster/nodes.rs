@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Request;
 use serde_json::{Value, json};
-use stator_dax_proxy::cluster::peer::Peer;
+use stator_dax_cluster::peer::Peer;
 use stator_dax_proxy::run::{
     AccessOptions, CacheOptions, ClusterOptions, Options, PrimaryOptions, Running,
 };

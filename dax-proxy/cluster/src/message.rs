@@ -1,0 +1,452 @@
+//! The messages between cache nodes: one call, one answer, over HTTP/1.1 on 8112.
+//!
+//! A message is the body of a POST to the path of its call; see [`stator_dax_codec::message`] and `docs/internals/formats.md`.
+//! [`Forward`](super::Forward) is not one of them: it carries a client's request as it is.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use stator_dax_cache::TableId;
+
+/// The largest message in bytes. A batch of changes ends at a megabyte, unless one change alone is larger.
+pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// A call and the type of its answer.
+pub trait Call: Serialize + DeserializeOwned {
+    const PATH: &'static str;
+    type Answer: Serialize + DeserializeOwned;
+}
+
+/// A change that the primary sends to the caches of its replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CacheChange {
+    /// The item of this key is now this JSON; `None`: there is none. After [`Warm`], the key may also be that of a page.
+    Store {
+        /// See [`stator_dax_cache::CacheKey`].
+        key: Vec<u8>,
+        item: Option<Vec<u8>>,
+        /// Milliseconds since the item was stored. 0 marks a write, and any other age a copy of an entry.
+        age_millis: u64,
+    },
+    /// The entry of this key may be old.
+    Drop { key: Vec<u8> },
+    /// All entries of this table may be old.
+    DropTable { table: [u8; 16] },
+    /// All entries may be old.
+    DropAll,
+}
+
+impl CacheChange {
+    /// All entries of the table may be old.
+    pub fn of_table(table: TableId) -> Self {
+        Self::DropTable { table: *table.as_bytes() }
+    }
+
+    /// Bytes that the change takes in a queue.
+    pub fn size_bytes(&self) -> usize {
+        64 + match self {
+            Self::Store { key, item, .. } => key.len() + item.as_ref().map_or(0, Vec::len),
+            Self::Drop { key } => key.len(),
+            Self::DropTable { .. } | Self::DropAll => 0,
+        }
+    }
+
+    /// The same change without the new item, for a node that cannot know whether the item is still that.
+    pub fn dropping(self) -> Self {
+        match self {
+            Self::Store { key, .. } => Self::Drop { key },
+            other => other,
+        }
+    }
+}
+
+/// A node as clients reach it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// Name among the peers.
+    pub name: String,
+    /// Id for native clients, below 2^53, the integers of JavaScript.
+    pub node_id: i64,
+    /// Where clients connect without TLS.
+    pub address: std::net::SocketAddr,
+    pub tls_port: Option<u16>,
+    /// Whether this node is the primary.
+    pub leader: bool,
+}
+
+/// A replica begins a session with the primary. It holds no entries from before the answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Join {
+    /// A random number. The replica carries out changes of this session from now on.
+    pub session: u64,
+    pub member: Member,
+    /// Whether clients may learn of the node. They may not if it is about to stop.
+    pub listed: bool,
+}
+
+/// Answers [`Join`] and [`Leave`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Admission {
+    Granted,
+    /// The node that was asked is not the primary now.
+    NotPrimary,
+    /// It is the primary, but cannot reach the replica, so it could not send changes.
+    Unreachable,
+}
+
+impl Call for Join {
+    const PATH: &'static str = "/v1/join";
+    type Answer = Admission;
+}
+
+/// A [`Join`] to the holder of a lease. After a plain `Join`, a holder of release 0.4 would take the sender for release 0.3.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Enlist(pub Join);
+
+impl Call for Enlist {
+    const PATH: &'static str = "/v1/enlist";
+    type Answer = Admission;
+}
+
+/// The holder of the lease asks a replica to promise that it does not take over for a while.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Vouch {
+    /// The holder's peer name.
+    pub holder: String,
+}
+
+impl Call for Vouch {
+    const PATH: &'static str = "/v1/vouch";
+    /// The token of the promise. `None`: the replica knows another holder.
+    type Answer = Option<u64>;
+}
+
+/// Asks a node for its election state.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Hello;
+
+/// Answers [`Hello`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Greeting {
+    /// Whether the node is stopping. Only release 0.4 reads it.
+    pub is_stopping: bool,
+    /// Whether it admits replicas now.
+    pub is_holder: bool,
+    /// Whether it may hold the lease. That includes a write whose response has not arrived yet.
+    pub may_hold: bool,
+}
+
+impl Call for Hello {
+    const PATH: &'static str = "/v1/hello";
+    type Answer = Greeting;
+}
+
+/// A replica ends its session. Writes need not wait for it any more.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Leave {
+    pub session: u64,
+}
+
+impl Call for Leave {
+    const PATH: &'static str = "/v1/leave";
+    type Answer = Admission;
+}
+
+/// A node stops. It is not the primary, serves no hits, and never will again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Goodbye {
+    /// Name among the peers.
+    pub name: String,
+}
+
+impl Call for Goodbye {
+    const PATH: &'static str = "/v1/goodbye";
+    type Answer = ();
+}
+
+/// A replica asks for its lease.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Renew {
+    pub session: u64,
+    /// Whether clients may learn of the node.
+    pub listed: bool,
+}
+
+/// Answers [`Renew`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Renewal {
+    /// The replica may serve hits for this time after it has *sent* the request.
+    Granted {
+        millis: u32,
+        /// All nodes, for clients that ask for them.
+        members: Vec<Member>,
+    },
+    /// The session does not exist any more.
+    Ended,
+}
+
+impl Call for Renew {
+    const PATH: &'static str = "/v1/renew";
+    type Answer = Renewal;
+}
+
+/// The primary sends changes, in their order.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Apply {
+    pub session: u64,
+    /// Number of the first change. The first of a session is 1.
+    pub first: u64,
+    pub changes: Vec<CacheChange>,
+}
+
+/// Answers [`Apply`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Applied {
+    /// The replica has carried out all changes up to this number.
+    UpTo(u64),
+    /// The replica does not know the session, and serves no hits under it.
+    Ended,
+}
+
+impl Call for Apply {
+    const PATH: &'static str = "/v1/apply";
+    type Answer = Applied;
+}
+
+/// A node has written without the primary, and asks that no node serves the old items any more.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Settle {
+    /// What the node has changed. Empty: it only asks whether a write could be settled.
+    pub changes: Vec<CacheChange>,
+}
+
+/// Answers [`Settle`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Settled {
+    /// This node is the primary, and every node that serves hits has carried the changes out.
+    Everywhere,
+    /// This node has carried the changes out, and is not the primary.
+    Here,
+    /// This node was the primary, and does not know whether all replicas have carried the changes out.
+    Unknown,
+}
+
+impl Call for Settle {
+    const PATH: &'static str = "/v1/settle";
+    type Answer = Settled;
+}
+
+/// Attribute lists whose ids a client will get.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeepLists {
+    /// The attribute names of each list.
+    pub lists: Vec<Vec<String>>,
+}
+
+impl Call for KeepLists {
+    const PATH: &'static str = "/v1/lists/keep";
+    /// Whether they are on disk.
+    type Answer = bool;
+}
+
+/// Asks for the names behind an attribute list's id.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FindList {
+    pub id: i64,
+}
+
+impl Call for FindList {
+    const PATH: &'static str = "/v1/lists/find";
+    type Answer = Option<Vec<String>>;
+}
+
+/// Asks the primary which table has a name, so that all nodes use the same keys for its entries.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Identify {
+    /// The name or ARN that a client has given.
+    pub name: String,
+}
+
+/// Answers [`Identify`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableIdentity {
+    Known {
+        /// See [`stator_dax_cache::TableId`].
+        id: [u8; 16],
+        /// The partition key, and the sort key if there is one: name, and type as `S`, `N` or `B`.
+        key: Vec<(String, String)>,
+        /// The stream, if it is enabled.
+        stream_arn: Option<String>,
+    },
+    /// The store answers something else than a table.
+    Refused {
+        /// HTTP status.
+        status: u16,
+        /// JSON.
+        body: Vec<u8>,
+    },
+    /// The store does not answer, or the node that was asked is not the primary.
+    Unknown,
+}
+
+impl Call for Identify {
+    const PATH: &'static str = "/v1/identify";
+    type Answer = TableIdentity;
+}
+
+/// A replica asks whether it has all of the primary's entries, and that these include pages. Release 0.4 lacks this call and
+/// the following ones.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Warm {
+    pub session: u64,
+    pub pages: PageRules,
+}
+
+/// The settings that decide which writes end a page. A node takes pages only from a primary with the same ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageRules {
+    pub is_fresh: bool,
+    pub is_coherent: bool,
+}
+
+impl Call for Warm {
+    const PATH: &'static str = "/v1/warm";
+    type Answer = bool;
+}
+
+/// The primary has stopped serving. The replica answers when it serves no more hits under the session.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Resigned {
+    pub session: u64,
+}
+
+impl Call for Resigned {
+    const PATH: &'static str = "/v1/resigned";
+    type Answer = ();
+}
+
+/// The primary has released the lease, and all its replicas have answered [`Resigned`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Freed {
+    /// The version of the released lease.
+    pub version: String,
+}
+
+impl Call for Freed {
+    const PATH: &'static str = "/v1/freed";
+    type Answer = ();
+}
+
+/// A node reports a write whose outcome it does not know, and which may still take effect.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Doubt {
+    pub changes: Vec<CacheChange>,
+}
+
+impl Call for Doubt {
+    const PATH: &'static str = "/v1/doubt";
+    type Answer = ();
+}
+
+/// Asks the primary for the names of the tables whose streams it reads.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Streams;
+
+impl Call for Streams {
+    const PATH: &'static str = "/v1/streams";
+    type Answer = Vec<String>;
+}
+
+/// Asks the primary to read a stream to its current end, and to have the replicas apply what it has found.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Covers {
+    pub stream_arn: String,
+}
+
+impl Call for Covers {
+    const PATH: &'static str = "/v1/covers";
+    /// Whether that has happened.
+    type Answer = bool;
+}
+
+/// The body of a [`Forward`](super::Forward) with which a replica asks for items that it misses.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Fill {
+    pub tables: Vec<FillOfTable>,
+    /// The JSON of an eventually consistent GetItem or BatchGetItem of the whole items.
+    pub body: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FillOfTable {
+    /// The name or ARN in the request.
+    pub name: String,
+    /// The table that the name stands for on the replica.
+    pub id: [u8; 16],
+    /// See [`stator_dax_cache::CacheKey`].
+    pub keys: Vec<Vec<u8>>,
+}
+
+/// Answers [`Fill`], as the store would.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Filled {
+    pub status: u16,
+    pub body: Vec<u8>,
+    /// The age of the oldest of the entries.
+    pub age_millis: u64,
+    /// Whether one of them lives only briefly.
+    pub is_brief: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stator_dax_codec::message::{MessageError, decode, encode};
+
+    #[test]
+    fn changes_come_back_and_others_are_refused() {
+        let apply = Apply {
+            session: 7,
+            first: 1,
+            changes: vec![
+                CacheChange::Store { key: vec![1, 2], item: Some(b"{}".to_vec()), age_millis: 5 },
+                CacheChange::Drop { key: vec![3] },
+                CacheChange::DropTable { table: [9; 16] },
+                CacheChange::DropAll,
+            ],
+        };
+        let bytes = encode(&apply);
+        assert_eq!(decode::<Apply>(&bytes).unwrap().changes, apply.changes);
+        assert_eq!(decode::<Apply>(&bytes[..9]).err(), Some(MessageError::Malformed));
+        assert_eq!(decode::<Apply>(&[]).err(), Some(MessageError::Malformed));
+        assert_eq!(decode::<Apply>(&[2, 0]).err(), Some(MessageError::Newer(2)));
+    }
+
+    #[test]
+    fn messages_are_those_of_every_release() {
+        fn hold<C: Call>() {
+            stator_dax_codec::frozen::hold::<C>(C::PATH);
+            stator_dax_codec::frozen::hold::<C::Answer>(&format!("{} answer", C::PATH));
+        }
+        hold::<Join>();
+        hold::<Enlist>();
+        hold::<Vouch>();
+        hold::<Hello>();
+        hold::<Leave>();
+        hold::<Goodbye>();
+        hold::<Renew>();
+        hold::<Apply>();
+        hold::<Settle>();
+        hold::<KeepLists>();
+        hold::<FindList>();
+        hold::<Identify>();
+        hold::<Warm>();
+        hold::<Resigned>();
+        hold::<Freed>();
+        hold::<Doubt>();
+        hold::<Streams>();
+        hold::<Covers>();
+        stator_dax_codec::frozen::hold::<Fill>("/v1/fill");
+        stator_dax_codec::frozen::hold::<Filled>("/v1/fill answer");
+        stator_dax_codec::frozen::hold::<(stator_dax_cache::PageScope, Vec<u8>)>("/v1/apply page");
+    }
+}

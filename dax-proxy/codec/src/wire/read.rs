@@ -1,0 +1,214 @@
+//! Parses the JSON of a read into a [`ReadRequest`].
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use stator_model::expression::{ExpressionContext, ProjectionExpression};
+use stator_model::{ApiError, AttributeValue, KeyAttribute, KeySchema, Operation, PrimaryKey};
+
+use super::item::parse_item_bytes;
+use super::members::{Members, Object, Record};
+use super::normal::normalised;
+use crate::read::{
+    CapacityMode, Few, Projections, RawKey, ReadRequest, TableItems, TablePage, Target,
+};
+
+/// The members that the cache understands. The store answers a request with others.
+const OF_GET_ITEM: [&str; 6] = [
+    "TableName",
+    "Key",
+    "ConsistentRead",
+    "ProjectionExpression",
+    "ExpressionAttributeNames",
+    "ReturnConsumedCapacity",
+];
+
+/// A BatchGetItem with only such members. It is parsed in one pass, because its keys make it long.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Batch<'r> {
+    #[serde(borrow)]
+    request_items: Object<'r, Record<BatchPart<'r>>>,
+    return_consumed_capacity: Option<&'r str>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct BatchPart<'r> {
+    #[serde(borrow)]
+    keys: Vec<&'r RawValue>,
+    consistent_read: Option<bool>,
+    projection_expression: Option<&'r RawValue>,
+    expression_attribute_names: Option<&'r RawValue>,
+}
+
+/// Parses a GetItem, BatchGetItem, Query or Scan. `None`: only the store can answer it, or say what is wrong with it.
+///
+/// # Errors
+/// The body is not an object, or names no table.
+pub fn parse_read<'r>(
+    operation: Operation,
+    body: &'r [u8],
+    projections: &Projections,
+) -> Result<Option<ReadRequest<'r>>, ApiError> {
+    if operation == Operation::BatchGetItem {
+        let request = batch(body, projections);
+        if request.is_none() {
+            batch_parts(body)?;
+        }
+        return Ok(request);
+    }
+    let members = Members::parse(body)?;
+    let target = match members.table_name()? {
+        _ if members.is_true("ConsistentRead") != Ok(false) => None,
+        table if operation == Operation::GetItem => item(table, &members, projections),
+        table => page(operation, table, &members),
+    };
+    let capacity = members.text("ReturnConsumedCapacity").ok();
+    let capacity = capacity.and_then(|text| CapacityMode::from_text(text.as_deref()));
+    Ok(target.zip(capacity).map(|(target, capacity)| ReadRequest { operation, capacity, target }))
+}
+
+/// Returns the part of each table in a BatchGetItem, as the client sent it.
+///
+/// # Errors
+/// The body has no such parts.
+pub fn batch_parts(body: &[u8]) -> Result<Members<'_>, ApiError> {
+    Ok(Members::parse(Members::parse(body)?.required("RequestItems")?.as_bytes())?)
+}
+
+fn item<'r>(
+    table: Cow<'r, str>,
+    members: &Members<'r>,
+    projections: &Projections,
+) -> Option<Target<'r>> {
+    let key = members.get("Key").filter(|_| members.are_among(&OF_GET_ITEM))?;
+    let texts = ["ProjectionExpression", "ExpressionAttributeNames"].map(|name| members.get(name));
+    Some(Target::item(table, raw_key(key), projection(texts, projections)?))
+}
+
+fn batch<'r>(body: &'r [u8], projections: &Projections) -> Option<ReadRequest<'r>> {
+    let Record(Batch { request_items, return_consumed_capacity }) =
+        serde_json::from_str(str::from_utf8(body).ok()?).ok()?;
+    let part = |(table, Record(part)): (Cow<'r, str>, Record<BatchPart<'r>>)| {
+        let texts = [part.projection_expression, part.expression_attribute_names];
+        Some(TableItems {
+            table,
+            keys: part.keys.into_iter().map(|key| raw_key(key.get())).collect(),
+            projection: projection(texts.map(|text| text.map(RawValue::get)), projections)?,
+            is_consistent: part.consistent_read == Some(true),
+        })
+    };
+    Some(ReadRequest {
+        operation: Operation::BatchGetItem,
+        capacity: CapacityMode::from_text(return_consumed_capacity)?,
+        target: Target::batch(request_items.0.into_iter().map(part).collect::<Option<Few<_>>>()?)?,
+    })
+}
+
+fn page<'r>(
+    operation: Operation,
+    table: Cow<'r, str>,
+    members: &Members<'r>,
+) -> Option<Target<'r>> {
+    let mut identity = Vec::with_capacity(256);
+    let identity = normalised(operation, members, &mut identity).map(|()| identity);
+    Some(Target::Page(TablePage { table, index: members.text("IndexName").ok()?, identity }))
+}
+
+fn raw_key(json: &str) -> RawKey<'_> {
+    RawKey { bytes: json.as_bytes().into(), decoder: decode_key }
+}
+
+fn decode_key(schema: &KeySchema, json: &[u8]) -> Option<PrimaryKey> {
+    string_key(schema, json).or_else(|| schema.take_key(parse_item_bytes(json).ok()?).ok())
+}
+
+/// Decodes a key of strings, which most keys are, without building a map. `None` is not final.
+fn string_key(schema: &KeySchema, json: &[u8]) -> Option<PrimaryKey> {
+    #[derive(Deserialize)]
+    enum Value {
+        S(String),
+    }
+    let Object(mut attributes) = serde_json::from_slice(json).ok()?;
+    let mut take = |attribute: &KeyAttribute| {
+        let position = attributes.iter().position(|(name, _)| *name == attribute.name)?;
+        let (_, Value::S(text)) = attributes.swap_remove(position);
+        Some(AttributeValue::S(text))
+    };
+    let (partition_key, sort_key) =
+        (take(&schema.partition_key)?, schema.sort_key.as_ref().and_then(take));
+    schema.key_of_values(partition_key, sort_key).ok().filter(|_| attributes.is_empty())
+}
+
+/// Returns `None` if the store refuses the projection, and `Some(None)` if the request has none.
+fn projection(
+    [expression, names]: [Option<&str>; 2],
+    projections: &Projections,
+) -> Option<Option<Arc<ProjectionExpression>>> {
+    let Some(expression) = expression else {
+        return names.is_none().then_some(None);
+    };
+    let parse = || {
+        let text: String = serde_json::from_str(expression).ok()?;
+        let names: Option<BTreeMap<String, String>> =
+            names.map(serde_json::from_str).transpose().ok()?;
+        let context = ExpressionContext::new(names.as_ref(), None);
+        let projection = ProjectionExpression::parse(&text, &context).ok()?;
+        context.finish().ok().map(|()| projection)
+    };
+    // A JSON value marks its own end, so no two pairs have the same bytes.
+    projections.get([expression, names.unwrap_or_default()].concat().as_bytes(), parse).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_model::ScalarType;
+
+    use super::*;
+
+    #[test]
+    fn the_short_way_decodes_no_key_that_the_model_refuses() {
+        let attribute =
+            |name: &str| KeyAttribute { name: name.to_owned(), scalar_type: ScalarType::S };
+        let schema = KeySchema { partition_key: attribute("p"), sort_key: Some(attribute("s")) };
+        for (json, is_key) in [
+            (r#"{"s":{"S":"b"},"\u0070":{"S":"\u00e9"}}"#, true),
+            (r#"{"p":{"S":"a"}}"#, false),
+            (r#"{"p":{"S":"a"},"s":{"S":""}}"#, false),
+            (r#"{"p":{"S":"a"},"s":{"S":"b"},"x":{"S":"c"}}"#, false),
+            (r#"{"p":{"S":"a"},"s":{"S":"b","N":"1"}}"#, false),
+            (r#"{"p":{"S":"a"},"p":{"S":"b"},"s":{"S":"c"}}"#, false),
+        ] {
+            let model = parse_item_bytes(json.as_bytes()).and_then(|key| schema.take_key(key));
+            assert_eq!(
+                string_key(&schema, json.as_bytes()),
+                model.ok().filter(|_| is_key),
+                "{json}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_batch_is_typed_only_if_the_store_reads_it_the_same_way() {
+        let is_typed = |json: &str| {
+            let read =
+                parse_read(Operation::BatchGetItem, json.as_bytes(), &Projections::default());
+            read.ok().map(|read| read.is_some())
+        };
+        for (json, typed) in [
+            (r#"{"RequestItems":{"t":{"Keys":[{}],"ProjectionExpression":null}}}"#, Some(true)),
+            (r#"{"RequestItems":{"t":{"Keys":[{}],"AttributesToGet":["a"]}}}"#, Some(false)),
+            (r#"{"RequestItems":{"t":{"Keys":[{}],"Keys":[{}]}}}"#, Some(false)),
+            (r#"{"RequestItems":{"t":{"Keys":[]}}}"#, Some(false)),
+            (r#"{"RequestItems":{"t":[[{}],null,null,null]}}"#, Some(false)),
+            (r#"{"RequestItems":{"t":{"Keys":[{}]},"t":{"Keys":[{}]}}}"#, None),
+            (r#"[{"t":{"Keys":[{}]}},null]"#, None),
+        ] {
+            assert_eq!(is_typed(json), typed, "{json}");
+        }
+    }
+}
