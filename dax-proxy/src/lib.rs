@@ -25,6 +25,7 @@ pub mod config;
 pub mod identity;
 pub mod invalidate;
 mod metrics;
+mod mode;
 mod node;
 mod operations;
 pub mod run;

@@ -35,7 +35,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use stator_dax_cache::{ItemCache, QueryCache};
-use stator_dax_cluster::Cluster;
 use stator_dax_codec::read::Projections;
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
@@ -55,7 +54,7 @@ pub(crate) use self::table_settings::TableSettings;
 pub use self::table_settings::TableTtls;
 use crate::access::{Auditor, Policies};
 use crate::metrics::Metrics;
-use crate::sidecar::FeedReader;
+use crate::mode::Mode;
 use crate::stream_invalidation::StreamInvalidation;
 
 /// The caches, and everything that the operations need beside them.
@@ -68,10 +67,7 @@ pub(crate) struct Proxy {
     pub(crate) metrics: Arc<Metrics>,
     /// Only with `--coherent`.
     pub(crate) stream_invalidation: Option<Arc<StreamInvalidation>>,
-    /// Only with `--peers`.
-    pub(crate) cluster: Option<Arc<Cluster>>,
-    /// Only in a sidecar.
-    pub(crate) feed_reader: Option<Arc<FeedReader>>,
+    pub(crate) mode: Mode,
     /// Whether fills read consistently: see [`stator_dax_cache`].
     pub(crate) strong_fills: bool,
     pub(crate) policies: Arc<Policies>,
@@ -83,8 +79,6 @@ pub(crate) struct Proxy {
     pub(crate) projections: Projections,
     pub(crate) limits: Limits,
     pub(crate) stalls: Arc<Stalls>,
-    /// Only with `--lease-table`.
-    pub(crate) lease_table: Option<String>,
 }
 
 /// A request whose caller is verified.
@@ -125,7 +119,7 @@ impl Proxy {
             Ok(place) => place,
             Err(refusal) => return refusal.into(),
         };
-        place.end_with(match &self.cluster {
+        place.end_with(match self.mode.cluster() {
             Some(cluster) => self.write_in_cluster(cluster, &call, members).await,
             None => self.execute(&call, members).await,
         })

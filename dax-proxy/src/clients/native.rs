@@ -154,7 +154,7 @@ impl Connection<'_> {
             }
         };
         let said = self.buffer.split_to(preamble.length);
-        if self.native.clients.proxy.feed_reader.is_some() {
+        if self.native.clients.proxy.mode.is_sidecar() {
             self.relay = Some(Relay::new(&said, preamble.layered));
         }
         drop(said);
@@ -427,7 +427,7 @@ impl NativeService {
 
     /// The nodes that this client can reach.
     fn endpoints(&self, port: ClientPort) -> Vec<u8> {
-        let cluster = self.clients.proxy.cluster.as_ref();
+        let cluster = self.clients.proxy.mode.cluster();
         let members = cluster.map(|cluster| cluster.members()).unwrap_or_default();
         let zone = &self.clients.region;
         encode_endpoints(&endpoints(self.node_id, &members, port, zone))
@@ -440,7 +440,7 @@ impl NativeService {
                 key.caller.session().map_or_else(|| key.caller.arn(), |session| &session.role_arn);
             self.lists.charge(owner, &lists).await?;
         }
-        if let Some(cluster) = &self.clients.proxy.cluster {
+        if let Some(cluster) = self.clients.proxy.mode.cluster() {
             let is_new = |list: &&AttributeList| self.lists.names(list.id).is_none();
             let new: Vec<_> = lists.iter().filter(is_new).cloned().collect();
             // The other nodes come first: one of them may have given a client this id for another list, and then nobody
@@ -457,7 +457,7 @@ impl NativeService {
         if let Some(names) = self.lists.find(id).await {
             return Some(names);
         }
-        let cluster = self.clients.proxy.cluster.as_ref()?;
+        let cluster = self.clients.proxy.mode.cluster()?;
         let list = AttributeList::new(cluster.find_list(id).await?);
         if list.id != id {
             return None;

@@ -109,7 +109,7 @@ impl SidecarService {
             StatusCode::BAD_REQUEST
         })?;
         proxy.metrics.feed_requests.inc();
-        let serving = || proxy.may_hit(Instant::now());
+        let serving = || proxy.mode.may_hit(Instant::now());
         // Changed rights invalidate the cursor. So the sidecar drops the entries whose changes were hidden from it.
         let rights = decider.as_ref().map_or(0, Decider::rights_hash);
         if let Some(cursor) = &mut request.cursor {

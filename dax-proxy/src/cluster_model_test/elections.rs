@@ -17,7 +17,7 @@ const ALONE: Fault = Fault { peers: Some(Cut::Hangs), lease: true };
 impl World {
     fn serves_hits(&self, name: &str) -> bool {
         let node = self.node(name);
-        node.lives() && node.proxy.may_hit(Instant::now())
+        node.lives() && node.proxy.mode.may_hit(Instant::now())
     }
 
     /// Counts the steps until one of these nodes serves hits as the primary, up to 300.
@@ -286,7 +286,7 @@ fn a_fixed_primary_waits_for_the_leases_of_the_process_before_it() {
         for name in NAMES {
             world.network.set_fault(name, ALONE);
         }
-        let cluster = world.node("a").proxy.cluster.clone().unwrap();
+        let cluster = world.node("a").proxy.mode.cluster().cloned().unwrap();
         tokio::select! {
             biased;
             () = cluster.accept_fixed("a".to_owned()) => Err("it has stopped".to_owned()),

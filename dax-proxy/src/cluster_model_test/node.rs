@@ -27,6 +27,7 @@ use super::{Mistake, NAMES, NOBODY, TTL};
 use crate::access::{Auditor, Policies, State};
 use crate::attribute_lists::ListRegistry;
 use crate::metrics::Metrics;
+use crate::mode::Mode;
 use crate::node::{ChangePublisher, LocalCaches, PeerRequests};
 use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::Feed;
@@ -92,8 +93,7 @@ impl Node {
             queries,
             metrics: Arc::new(Metrics::default()),
             stream_invalidation: None,
-            cluster: Some(Arc::clone(&cluster)),
-            feed_reader: None,
+            mode: Mode::Member { cluster: Arc::clone(&cluster), lease_table: None },
             strong_fills: network.mistake != Some(Mistake::FillsReadAnyReplica),
             policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),
             auditor: Auditor::off(),
@@ -106,7 +106,6 @@ impl Node {
             limits: Limits::new(1_024, true, Default::default()),
             stalls: Arc::default(),
             projections: Default::default(),
-            lease_table: None,
         });
         let handler = PeerRequests {
             proxy: Arc::clone(&proxy),
@@ -127,7 +126,7 @@ impl Node {
 
     /// Tells the process that it will be ended soon.
     pub(super) fn retire(&self) {
-        if let Some(cluster) = &self.proxy.cluster {
+        if let Some(cluster) = self.proxy.mode.cluster() {
             cluster.retire();
         }
     }

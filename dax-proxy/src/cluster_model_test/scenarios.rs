@@ -172,7 +172,7 @@ async fn a_second_list_has_the_same_id(world: &World) -> Result<bool, String> {
     let [first, second] = SAME.map(|name| [AttributeList::new(vec![name.to_owned()])]);
     let shares = async |name, lists| {
         let node = world.node(name);
-        node.proxy.cluster.as_ref().unwrap().share_lists(lists).await
+        node.proxy.mode.cluster().unwrap().share_lists(lists).await
     };
     if !shares(NAMES[0], &first).await {
         return Err("nobody knows another one".to_owned());
@@ -265,7 +265,7 @@ const NO_LEASE: Fault = Fault { peers: None, lease: true };
 
 /// Fails if `node` tells clients of `stopped` within the next three seconds.
 async fn does_not_list(world: &World, node: &str, stopped: &str) -> Result<(), String> {
-    let cluster = world.node(node).proxy.cluster.clone().unwrap();
+    let cluster = world.node(node).proxy.mode.cluster().cloned().unwrap();
     for _ in 0..300 {
         if cluster.members().iter().any(|member| member.name == stopped) {
             return Err(format!("{node} lists {stopped}, which has stopped"));

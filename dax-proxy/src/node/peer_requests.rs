@@ -41,7 +41,7 @@ impl PeerHandler for PeerRequests {
                 proxy.metrics.throttled.inc();
                 return Some(throttled().into());
             };
-            if is_write && !proxy.cluster.as_ref()?.takes_forwarded().await {
+            if is_write && !proxy.mode.cluster()?.takes_forwarded().await {
                 return None;
             }
             let identity = request.principal.map_or(Identity::Unverified, |principal| {
@@ -100,7 +100,7 @@ impl PeerHandler for PeerRequests {
     fn covers(&self, stream_arn: String) -> BoxFuture<'static, bool> {
         let proxy = Arc::clone(&self.proxy);
         Box::pin(async move {
-            let (Some(streams), Some(cluster)) = (&proxy.stream_invalidation, &proxy.cluster)
+            let (Some(streams), Some(cluster)) = (&proxy.stream_invalidation, proxy.mode.cluster())
             else {
                 return false;
             };

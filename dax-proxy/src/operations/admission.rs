@@ -30,7 +30,7 @@ impl Proxy {
         tables: &[Arc<Table>],
     ) -> bool {
         let (operation, names, index) = (request.operation, request.table_names(), request.index());
-        match (sender, &self.feed_reader) {
+        match (sender, self.mode.feed_reader()) {
             _ if self.exempts(sender, &names) => true,
             (Sender::Pod { key, .. }, Some(feed)) => feed
                 .permits
@@ -48,7 +48,7 @@ impl Proxy {
         match sender {
             Sender::Client(requester) => self.policies.exempt(requester, tables),
             Sender::Pod { key, .. } => {
-                self.feed_reader.as_ref().is_some_and(|feed| feed.permits.exempt(key))
+                self.mode.feed_reader().is_some_and(|feed| feed.permits.exempt(key))
             }
             Sender::Itself => true,
         }
@@ -145,12 +145,12 @@ impl Proxy {
     }
 
     fn is_tenant(&self, sender: &Sender) -> bool {
-        self.feed_reader.is_none() && sender.has_issued_key()
+        !self.mode.is_sidecar() && sender.has_issued_key()
     }
 
     async fn authorizes(&self, call: &Call, tables: &[&str], index: Option<&str>) -> bool {
         let Call { sender, operation, body, .. } = call;
-        if let (Sender::Pod { key, .. }, Some(feed)) = (sender, &self.feed_reader) {
+        if let (Sender::Pod { key, .. }, Some(feed)) = (sender, self.mode.feed_reader()) {
             let read = Read { key, operation: *operation, tables, index };
             return feed.may_hit(Instant::now())
                 && feed.permits.cover(&read, body, sender, &self.upstream, &self.tables).await;

@@ -50,7 +50,7 @@ impl Proxy {
         // The store may have taken longer to describe a table than the right to serve hits lasts.
         let now = Instant::now();
         let mut request = match request {
-            Some(request) if self.may_hit(now) => request,
+            Some(request) if self.mode.may_hit(now) => request,
             Some(_) if self.strong_fills => return Err(self.pass(&consistently(call)?).await),
             _ => return Err(self.pass(call).await),
         };
@@ -82,12 +82,14 @@ impl Proxy {
     /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
     pub(super) async fn fill_batch(&self, body: &[u8], memory: &Reservation) -> Result<(), Answer> {
         let asked = parse_read(Operation::BatchGetItem, body, &self.projections)?;
-        let Some(asked) = asked.filter(|_| self.may_hit(Instant::now())) else { return Ok(()) };
+        let Some(asked) = asked.filter(|_| self.mode.may_hit(Instant::now())) else {
+            return Ok(());
+        };
         let Some(mut request) = BatchRequest::read(self, &asked, body).await? else {
             return Ok(());
         };
         self.fill(&Sender::Itself, &mut request, Instant::now(), memory).await?;
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.mode.cluster() {
             let keys = request.cached.iter().flat_map(|part| &part.keys);
             keys.for_each(|key| cluster.tell_held(&key.cache_key));
         }

@@ -69,7 +69,7 @@ impl Proxy {
         let key = item_key(table.id(), key);
         if self.items.held(table, &key, now).is_some_and(|held| failed.is_explained_by(&held)) {
             self.items.end_copies(table, &key, now);
-            self.cluster.iter().for_each(|cluster| cluster.tell_held(&key));
+            self.mode.cluster().iter().for_each(|cluster| cluster.tell_held(&key));
         } else {
             self.items.changed_elsewhere(table, key, now);
         }
@@ -78,7 +78,7 @@ impl Proxy {
     /// Waits until the replicas have applied what [`Self::note_failed_condition`] has decided, so that the client's next read
     /// gets the current item. The answer does not depend on it, because nothing was written.
     pub(super) async fn wait_for_replicas(&self) {
-        if let Some(cluster) = &self.cluster {
+        if let Some(cluster) = self.mode.cluster() {
             cluster.sessions.carried_out().await;
         }
     }

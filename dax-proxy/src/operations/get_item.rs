@@ -37,7 +37,7 @@ impl Proxy {
         };
         // The store may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
-        if !self.may_hit(now) {
+        if !self.mode.may_hit(now) {
             let place = self.place(call, Need::Fill).await?;
             let (result, _) = self.fetch_item(&entry, call).await;
             return place.end_with_result(self.fetched(entry, result, CacheOutcome::Bypass));

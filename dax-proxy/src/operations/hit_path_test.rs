@@ -15,6 +15,7 @@ use stator_model::{AttributeValue, Item, KeyAttribute, KeySchema, ScalarType};
 
 use super::*;
 use crate::access::State;
+use crate::mode::Mode;
 
 fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
     let tasks = TaskOwner::new("test");
@@ -32,8 +33,7 @@ fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
     let upstream = Arc::new(upstream);
     Arc::new(Proxy {
         stream_invalidation: None,
-        cluster: None,
-        feed_reader: None,
+        mode: Mode::Single,
         tables: Tables::new(Arc::clone(&upstream), tasks.clone()),
         upstream,
         items: ItemCache::new(Box::new(MokaStore::new(256 << 20)), Some(Duration::from_secs(300))),
@@ -47,7 +47,6 @@ fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
         limits: Limits::new(1, false, Default::default()),
         stalls: Arc::default(),
         projections: Default::default(),
-        lease_table: None,
     })
 }
 

@@ -12,7 +12,7 @@ use super::{Call, Proxy};
 impl Proxy {
     /// Drops the item with the request's `Key`, or else all entries of its table. Returns when no node serves them any more.
     pub(crate) async fn invalidate(&self, call: &Call) -> Result<(), Answer> {
-        if self.feed_reader.is_some() {
+        if self.mode.is_sidecar() {
             return Err(ApiError::validation(
                 "A sidecar follows its cluster. Send the invalidation to a cache node.",
             )
@@ -29,7 +29,7 @@ impl Proxy {
         let key = members.get("Key").map(|key| table.key_schema.key_from_map(&parse_item(key)?));
         let key = key.transpose()?.map(|key| item_key(id, &key));
         tracing::info!(table = table.name, is_whole = key.is_none(), "invalidating on request");
-        let Some(cluster) = &self.cluster else {
+        let Some(cluster) = self.mode.cluster() else {
             match key {
                 Some(key) => self.items.changed_elsewhere(&table.handle, key, Instant::now()),
                 None => self.tables.forget_id(id),

@@ -8,11 +8,12 @@ use stator_model::{ApiError, ErrorCode};
 use super::handling::Handling;
 use super::tables_written::{TablesWritten, table_of_operation};
 use super::{Call, Proxy, statements};
+use crate::mode::Mode;
 
 impl Proxy {
     /// Refuses a write of the lease's table, and a statement that may be one.
     pub(super) fn protect_lease_table(&self, call: &Call) -> Result<(), ApiError> {
-        let Some(table) = &self.lease_table else { return Ok(()) };
+        let Mode::Member { lease_table: Some(table), .. } = &self.mode else { return Ok(()) };
         let writes_it = match tables_named(call) {
             Some(names) => names.iter().any(|name| plain_name(name) == table),
             None => serde_json::from_slice::<serde_json::Value>(&call.body)

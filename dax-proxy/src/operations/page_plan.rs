@@ -41,7 +41,7 @@ impl Proxy {
     pub(super) fn page_mode(&self) -> PageMode {
         let (is_fresh, is_coherent) =
             (self.settings.fresh_queries, self.stream_invalidation.is_some());
-        match &self.feed_reader {
+        match self.mode.feed_reader() {
             Some(feed) if feed.has_fresh_queries() => {
                 PageMode::Sidecar { is_told_all: !self.upstream.key.is_issued() }
             }

@@ -22,15 +22,6 @@ use super::{Call, Proxy};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Proxy {
-    /// Whether a hit may be served now. Callers ask this before they look into the item cache.
-    pub(crate) fn may_hit(&self, now: Instant) -> bool {
-        match (&self.cluster, &self.feed_reader) {
-            (Some(cluster), _) => cluster.may_hit(now),
-            (None, Some(feed_reader)) => feed_reader.may_hit(now),
-            (None, None) => true,
-        }
-    }
-
     /// Executes a write on this node, or has the primary execute it.
     pub(super) async fn write_in_cluster(
         self: &Arc<Self>,
@@ -110,13 +101,13 @@ impl Proxy {
 
     /// Whether this node is the primary of its cluster, even a paused one.
     pub(crate) fn is_holder(&self) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| cluster.is_holder())
+        self.mode.cluster().is_some_and(|cluster| cluster.is_holder())
     }
 
     /// This node's current time as the primary. Writes read it when they change the caches, and pass it to
     /// [`Self::settled`].
     pub(super) fn tenure(&self) -> Option<u64> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.mode.cluster()?;
         cluster.sessions.tenure(Instant::now())
     }
 
@@ -127,7 +118,7 @@ impl Proxy {
         changes: &[CacheChange],
         answer: Answer,
     ) -> Answer {
-        let Some(cluster) = &self.cluster else {
+        let Some(cluster) = self.mode.cluster() else {
             return answer;
         };
         if !answer.status.is_success() || cluster.settle(tenure, changes).await {
@@ -140,7 +131,7 @@ impl Proxy {
     /// Drops the table that now has the name of the written one, if that was deleted and recreated meanwhile: the write went
     /// to the new table, whose old items other nodes may hold. Returns what to send them.
     pub(super) fn drop_successor(&self, name: &str, table: &Table) -> Option<CacheChange> {
-        self.cluster.as_ref()?;
+        self.mode.cluster()?;
         let id = self.tables.id_of(name)?;
         if id == table.handle.id() {
             return None;
@@ -154,7 +145,7 @@ impl Proxy {
         &self,
         keys: impl IntoIterator<Item = &'a CacheKey>,
     ) -> Vec<CacheChange> {
-        if self.cluster.is_none() {
+        if self.mode.cluster().is_none() {
             return Vec::new();
         }
         let change = |key: &CacheKey| CacheChange::Drop { key: key.as_bytes().to_vec() };

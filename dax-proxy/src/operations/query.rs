@@ -65,7 +65,7 @@ impl Proxy {
         asked: &TablePage<'_>,
         is_admitted: bool,
     ) -> Result<Found, Answer> {
-        let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.may_hit(now));
+        let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.mode.may_hit(now));
         // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
         if queries(Instant::now()).is_none() && !self.settings.fresh_queries {
             return Err(self.pass(call).await);

@@ -82,7 +82,7 @@ impl Proxy {
     ) -> Option<Found> {
         let known = request.table_names().into_iter().map(|name| self.tables.known(name, now));
         let mut tables: Few<_> = known.collect::<Option<_>>()?;
-        if !self.may_hit(now) || !self.admits_at_once(sender, request, &tables) {
+        if !self.mode.may_hit(now) || !self.admits_at_once(sender, request, &tables) {
             return None;
         }
         let content = match &request.target {

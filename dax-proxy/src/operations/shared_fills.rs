@@ -35,7 +35,7 @@ impl Proxy {
         fetch: &Fetch<'_>,
         request: impl FnOnce() -> Option<Fill>,
     ) -> Option<(Result<StoreAnswer, Failure>, Age)> {
-        let cluster = self.cluster.as_ref()?;
+        let cluster = self.mode.cluster()?;
         let (source, asked) = (cluster.source_of_fills()?, Instant::now());
         let body = encode(&request()?).into();
         let forward = self.to_forward(Purpose::Fill, fetch.sender, fetch.operation, body).ok()?;
@@ -73,7 +73,7 @@ impl Proxy {
     pub(crate) async fn fill_for_replica(&self, call: Call) -> Option<Answer> {
         let _place = self.limits.replica_fills.try_acquire().ok()?;
         let (Fill { tables, body }, now) = (decode(&call.body).ok()?, Instant::now());
-        if !self.cluster.as_ref()?.sessions.may_hit(now) {
+        if !self.mode.cluster()?.sessions.may_hit(now) {
             return None;
         }
         // Before the read: an entry that is replaced meanwhile is only younger.

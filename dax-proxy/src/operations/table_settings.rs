@@ -51,7 +51,7 @@ impl Proxy {
     /// Returns a future that asks for the table's TTL attribute. Without an answer, the earlier knowledge stays.
     pub(crate) fn learn_ttl_attribute(&self, table: &Table) -> impl Future<Output = ()> + use<> {
         let (upstream, name) = (Arc::clone(&self.upstream), table.name.clone());
-        let (handle, is_sidecar) = (table.handle.clone(), self.feed_reader.is_some());
+        let (handle, is_sidecar) = (table.handle.clone(), self.mode.is_sidecar());
         async move { ask(&upstream, &name, &handle, is_sidecar).await }
     }
 }

@@ -105,7 +105,7 @@ impl Proxy {
                     let answer = Answer::passed(answered, CacheOutcome::Bypass);
                     let answer = proxy.settled(tenure, &changes, answer).await;
                     // A sidecar may lack the right to read what its pod writes.
-                    let may_read = proxy.feed_reader.is_none() || proxy.exempts(&sender, &[]);
+                    let may_read = !proxy.mode.is_sidecar() || proxy.exempts(&sender, &[]);
                     if let Some(again) = again.filter(|_| may_read) {
                         proxy.read_again(again, memory.budget().reservation());
                     }

@@ -14,6 +14,7 @@ use stator_dax_upstream::{
 use super::{Base, CacheOptions, CoherenceOptions, Options, PrimaryOptions, UpstreamKey};
 use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
 use crate::metrics::{SidecarCollector, UsageCollector};
+use crate::mode::Mode;
 use crate::node::ChangePublisher;
 use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::{Feed, FeedReader};
@@ -180,6 +181,14 @@ impl Caches {
         }
         let limits =
             Limits::new(options.requests_max, cluster.is_some(), base.metrics.admission.clone());
+        let mode = match (cluster, self.feed_reader.clone()) {
+            (Some(cluster), None) => {
+                Mode::Member { cluster, lease_table: self.lease_table.clone() }
+            }
+            (None, Some(feed_reader)) => Mode::Sidecar(feed_reader),
+            (None, None) => Mode::Single,
+            (Some(_), Some(_)) => unreachable!("the command `sidecar` has no flag for peers"),
+        };
         Arc::new(Proxy {
             upstream: Arc::clone(&self.store),
             tables: Arc::clone(&self.tables),
@@ -187,8 +196,7 @@ impl Caches {
             queries: self.queries.clone(),
             metrics: Arc::clone(&base.metrics),
             stream_invalidation: self.stream_invalidation.clone(),
-            cluster,
-            feed_reader: self.feed_reader.clone(),
+            mode,
             strong_fills: options.strong_fills,
             policies,
             auditor,
@@ -202,7 +210,6 @@ impl Caches {
             },
             limits,
             stalls,
-            lease_table: self.lease_table.clone(),
         })
     }
 
