@@ -37,7 +37,7 @@ use http::request::Parts;
 use stator_dax_cache::{ItemCache, QueryCache};
 use stator_dax_codec::read::Projections;
 use stator_dax_codec::wire::Members;
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::stalls::Stalls;
 use stator_dax_upstream::{AnswerMemory, Sender, StoreAnswer, Table, TableError, Tables, Upstream};
 use stator_front::Invocation;
@@ -145,17 +145,18 @@ impl Proxy {
             Handling::PassAndDrop => self.table_operation(call).await,
             Handling::Refuse => Err(self.refuse(call)),
         };
-        let (Ok(mut answer) | Err(mut answer)) = match result {
+        let result = match result {
             // The cache's own validation shows the key schema. The store authorises first.
             Err(refusal)
                 if handling.writes()
                     && call.sender.has_issued_key()
-                    && refusal.is_error(ErrorCode::ValidationException) =>
+                    && refusal.answer().is_error(ErrorCode::ValidationException) =>
             {
                 Box::pin(self.write_unknown_table(call)).await
             }
             result => result,
         };
+        let mut answer = result.unwrap_or_else(Answer::from);
         // A hit counts, too: a client that does not read would keep it in memory after its eviction.
         if handling.only_reads()
             && let Err(exhausted) = call.memory.keep(answer.body.len()).await
@@ -211,7 +212,7 @@ impl Proxy {
         })
     }
 
-    async fn pass_parsed(&self, call: &Call) -> Result<Answer, Answer> {
+    async fn pass_parsed(&self, call: &Call) -> Result<Answer, Refusal> {
         let members = Members::parse(&call.body)?;
         record_table(&members);
         Ok(self.pass(call).await)
@@ -222,7 +223,7 @@ impl Proxy {
         &self,
         name: &str,
         now: Instant,
-    ) -> Result<Option<Arc<Table>>, Answer> {
+    ) -> Result<Option<Arc<Table>>, Refusal> {
         match self.known_table(name, now).await {
             Ok(table) => Ok(Some(table)),
             Err(TableError::Refused(_)) => Ok(None),

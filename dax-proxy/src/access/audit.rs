@@ -7,7 +7,7 @@ use stator_access::{audit_class, audit_failure, unauthenticated_event};
 use stator_audit::{AuditLog, Body, CacheRole, Category, Event, Identity, Source};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Sender;
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{CacheOutcome, Refusal};
 use stator_kit::http::{Peer, RequestId};
 use stator_kit::rng::SharedRandom;
 use stator_model::{ApiError, Operation};
@@ -56,7 +56,7 @@ impl Auditor {
         );
     }
 
-    pub(crate) fn refuse(&self, sender: &Sender, name: &str, error: &ApiError) -> Answer {
+    pub(crate) fn refuse(&self, sender: &Sender, name: &str, error: &ApiError) -> Refusal {
         self.refusal(self.of_sender(sender, name), error)
     }
 
@@ -66,7 +66,7 @@ impl Auditor {
         source: Source,
         name: &str,
         error: &ApiError,
-    ) -> Answer {
+    ) -> Refusal {
         self.refusal(
             Event {
                 source,
@@ -82,12 +82,12 @@ impl Auditor {
         self.refusal(Event { identity, ..self.of_connection("AuthorizeConnection") }, error);
     }
 
-    fn refusal(&self, event: Event, error: &ApiError) -> Answer {
-        let mut answer = Answer::error(error);
+    fn refusal(&self, event: Event, error: &ApiError) -> Refusal {
+        let mut answer = Refusal::from(error);
         if self.log.is_on() {
             self.record(
                 Event { error: Some(audit_failure(error, false)), ..event },
-                &mut answer.request_id,
+                answer.request_id_mut(),
             );
         }
         answer

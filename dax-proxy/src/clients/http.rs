@@ -75,7 +75,7 @@ impl HttpService {
             None => {
                 self.respond(
                     AMZ_JSON,
-                    answer,
+                    answer.into(),
                     memory.reservation(),
                     &front.trace(&parts.headers, operation),
                 )
@@ -141,12 +141,15 @@ impl HttpService {
                 return proxy.pass_as_signed(operation, parts, body, memory, received).await;
             }
             Err(error) => {
-                return proxy.auditor.refuse_request(
-                    parts,
-                    Source::DynamoDb,
-                    operation.as_str(),
-                    &not_verified(&error),
-                );
+                return proxy
+                    .auditor
+                    .refuse_request(
+                        parts,
+                        Source::DynamoDb,
+                        operation.as_str(),
+                        &not_verified(&error),
+                    )
+                    .into();
             }
         };
         let body = match decompressed(&parts.headers, body, memory).await {
@@ -160,9 +163,9 @@ impl HttpService {
         let call = Call { sender, operation, body, memory: memory.clone(), received, invocation };
         match Question::of(&parts.headers) {
             None => proxy.call(call).await,
-            Some(question) => Box::pin(answer_question(proxy, question, call))
-                .await
-                .unwrap_or_else(|refusal| refusal),
+            Some(question) => {
+                Box::pin(answer_question(proxy, question, call)).await.unwrap_or_else(Answer::from)
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use stator_dax_cache::lifetimes::TtlAttribute;
 use stator_dax_codec::message::{decode, encode};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Question;
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_kit::http::read_body;
 use stator_kit::sigv4::SigV4Error;
 use stator_model::{ApiError, Item, KeySchema, Operation, PrimaryKey, memcomparable};
@@ -146,7 +146,7 @@ pub(super) async fn answer_question(
     proxy: &Proxy,
     question: Question,
     call: Call,
-) -> Result<Answer, Answer> {
+) -> Result<Answer, Refusal> {
     let json = match question {
         Question::Permit => json!(permit(proxy, &call).await?),
         Question::Invalidate => {
@@ -179,7 +179,7 @@ pub(super) async fn answer_question(
 }
 
 /// Authorizes a read for a sidecar. The permit has the ids of the tables to which the decision applies.
-async fn permit(proxy: &Proxy, call: &Call) -> Result<Permit, Answer> {
+async fn permit(proxy: &Proxy, call: &Call) -> Result<Permit, Refusal> {
     let decider = proxy.decider(&call.sender);
     let decider = decider.ok_or_else(|| ApiError::unavailable("This node has no policies."))?;
     let scope = decider.permit(call.operation, &call.body);

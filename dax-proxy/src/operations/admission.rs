@@ -5,7 +5,7 @@ use std::sync::Arc;
 use stator_dax_cache::TableId;
 use stator_dax_codec::read::ReadRequest;
 use stator_dax_codec::wire::Members;
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::Refusal;
 use stator_dax_upstream::{Sender, Table};
 use stator_model::{ApiError, ErrorCode, Operation};
 use stator_policy::KeyKind;
@@ -72,7 +72,7 @@ impl Proxy {
         sender: &Sender,
         operation: Operation,
         table: &str,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), Refusal> {
         if !self.is_tenant(sender) {
             return Ok(());
         }
@@ -109,7 +109,7 @@ impl Proxy {
     }
 
     /// Calls about attribute lists name no table, so a right to any table is enough.
-    pub(crate) async fn authorize_lists(&self, sender: &Sender, name: &str) -> Result<(), Answer> {
+    pub(crate) async fn authorize_lists(&self, sender: &Sender, name: &str) -> Result<(), Refusal> {
         if !self.is_tenant(sender) {
             return Ok(());
         }
@@ -125,7 +125,7 @@ impl Proxy {
     }
 
     /// The answer to an operation that the cache never passes on.
-    pub(super) fn refuse(&self, call: &Call) -> Answer {
+    pub(super) fn refuse(&self, call: &Call) -> Refusal {
         let denial = || {
             let members = Members::parse(&call.body).ok()?;
             let table = members.text("TableName").ok()??;

@@ -10,7 +10,7 @@ use stator_dax_cache::item_cache::{FillResult, Flight, joined};
 use stator_dax_cache::{Age, CachedItem, FillStart, FillTicket};
 use stator_dax_codec::read::ReadRequest;
 use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, batch_parts, parse_read};
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::answer::{CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::{Sender, StoreAnswer};
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use self::request::{BatchKey, BatchRequest, TablePart};
 use super::limits::Need;
+use super::reads::Read;
 use super::reads::{ANSWER_BYTES_MAX, Content, Found, FoundItems, FoundPart};
 use super::shared_fills::Fetch;
 use super::{Call, Proxy};
@@ -45,14 +46,16 @@ impl Proxy {
         &self,
         call: &Call,
         asked: &ReadRequest<'_>,
-    ) -> Result<Found, Answer> {
+    ) -> Result<Read, Refusal> {
         let request = BatchRequest::read(self, asked, &call.body).await?;
         // The store may have taken longer to describe a table than the right to serve hits lasts.
         let now = Instant::now();
         let mut request = match request {
             Some(request) if self.mode.may_hit(now) => request,
-            Some(_) if self.strong_fills => return Err(self.pass(&consistently(call)?).await),
-            _ => return Err(self.pass(call).await),
+            Some(_) if self.strong_fills => {
+                return Ok(Read::Passed(self.pass(&consistently(call)?).await));
+            }
+            _ => return Ok(Read::Passed(self.pass(call).await)),
         };
         self.look_up(&mut request, now);
         let place = match outcome(&request) {
@@ -60,7 +63,7 @@ impl Proxy {
             _ => Some(self.place(call, Need::Fill).await?),
         };
         let fetched = self.fill(&call.sender.filling(), &mut request, now, &call.memory).await;
-        let found = fetched.map(|fetched| found(request, fetched));
+        let found = fetched.map(|fetched| Read::Found(found(request, fetched)));
         match place {
             Some(place) => place.end_with_result(found),
             None => found,
@@ -72,7 +75,7 @@ impl Proxy {
         &self,
         call: &Call,
         asked: &ReadRequest<'_>,
-    ) -> Option<Result<Found, Answer>> {
+    ) -> Option<Result<Found, Refusal>> {
         let mut request = BatchRequest::read(self, asked, &call.body).await.ok()??;
         let sender = call.sender.filling();
         let fetched = self.fill(&sender, &mut request, Instant::now(), &call.memory).await;
@@ -80,7 +83,11 @@ impl Proxy {
     }
 
     /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
-    pub(super) async fn fill_batch(&self, body: &[u8], memory: &Reservation) -> Result<(), Answer> {
+    pub(super) async fn fill_batch(
+        &self,
+        body: &[u8],
+        memory: &Reservation,
+    ) -> Result<(), Refusal> {
         let asked = parse_read(Operation::BatchGetItem, body, &self.projections)?;
         let Some(asked) = asked.filter(|_| self.mode.may_hit(Instant::now())) else {
             return Ok(());
@@ -104,7 +111,7 @@ impl Proxy {
         request: &mut BatchRequest<'_>,
         now: Instant,
         memory: &Reservation,
-    ) -> Result<Option<StoreAnswer>, Answer> {
+    ) -> Result<Option<StoreAnswer>, Refusal> {
         let mut first_answer = None;
         for round in 0..ROUNDS_MAX {
             self.start_fills(request, now);
@@ -162,7 +169,7 @@ impl Proxy {
         request: &mut BatchRequest<'_>,
         first: bool,
         memory: &Reservation,
-    ) -> Result<Option<StoreAnswer>, Answer> {
+    ) -> Result<Option<StoreAnswer>, Refusal> {
         let Some(body) = request.upstream_body(self.strong_fills, first) else {
             return Ok(None);
         };
@@ -199,7 +206,7 @@ impl Proxy {
 }
 
 /// Returns the same batch with every table read strongly consistently, as fills are. It serves while no hit may be served.
-fn consistently(call: &Call) -> Result<Call, Answer> {
+fn consistently(call: &Call) -> Result<Call, Refusal> {
     let members = Members::parse(&call.body)?;
     let mut request_items = ObjectWriter::new();
     for (table_name, part) in batch_parts(&call.body)?.iter() {
@@ -265,7 +272,7 @@ fn distribute(
 }
 
 /// The fetch has failed. The caller and all who wait get the failure.
-fn give_up(request: &mut BatchRequest<'_>, failure: Failure) -> Answer {
+fn give_up(request: &mut BatchRequest<'_>, failure: Failure) -> Refusal {
     let now = Instant::now();
     for key in request.cached.iter_mut().flat_map(|part| &mut part.keys) {
         key.state = match std::mem::replace(&mut key.state, KeyState::Unprocessed) {

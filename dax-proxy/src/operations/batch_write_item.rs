@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 use stator_dax_cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket, item_key};
 use stator_dax_codec::wire::{Members, ObjectWriter, array, item_json, parse_item};
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::operations::BatchWriteItemRequest;
 use stator_model::{ApiError, KeySchema, PrimaryKey};
@@ -25,7 +25,7 @@ struct BatchWrite {
 }
 
 impl Proxy {
-    pub(super) async fn batch_write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
+    pub(super) async fn batch_write_item(self: &Arc<Self>, call: &Call) -> Result<Answer, Refusal> {
         let members = Members::parse(&call.body)?;
         let by_table = members.required("RequestItems")?;
         let by_table = Members::parse(by_table.as_bytes())?;
@@ -128,7 +128,7 @@ impl Proxy {
         for write in fenced {
             write.ticket.finish(outcome.clone(), now);
         }
-        failure.into()
+        Refusal::from(failure).into()
     }
 }
 
@@ -152,7 +152,7 @@ impl Fenced {
 }
 
 /// The requests of one table, each a JSON object.
-fn requests_of(requests: &str) -> Result<Vec<&RawValue>, Answer> {
+fn requests_of(requests: &str) -> Result<Vec<&RawValue>, Refusal> {
     serde_json::from_str(requests)
         .map_err(|_| ApiError::serialization("Unexpected value type in payload").into())
 }
@@ -168,14 +168,14 @@ struct ReadWrite {
 
 /// What the store would say about the whole request, of which the proxy has refused one write: the store checks in an
 /// order of its own. If only the table's key shows the error, this is `refusal`.
-fn in_the_stores_words(body: &[u8], refusal: Answer) -> Answer {
+fn in_the_stores_words(body: &[u8], refusal: Refusal) -> Refusal {
     match BatchWriteItemRequest::parse(body) {
         Err(error) => error.into(),
         Ok(_) => refusal,
     }
 }
 
-fn write_of(schema: &KeySchema, request: &RawValue) -> Result<ReadWrite, Answer> {
+fn write_of(schema: &KeySchema, request: &RawValue) -> Result<ReadWrite, Refusal> {
     let request = Members::parse(request.get().as_bytes())?;
     let (kind, member, raw) = match (request.get("PutRequest"), request.get("DeleteRequest")) {
         (Some(put), None) => ("PutRequest", "Item", put),

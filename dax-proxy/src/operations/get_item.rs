@@ -7,12 +7,13 @@ use stator_dax_cache::{Age, CacheKey, CachedItem, FillStart, item_key};
 use stator_dax_cluster::Fill;
 use stator_dax_codec::read::ReadRequest;
 use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, item_json};
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::answer::{CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::{StoreAnswer, Table};
 use stator_model::{Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::limits::Need;
+use super::reads::Read;
 use super::reads::{Content, Found, FoundItems, FoundPart};
 use super::shared_fills::{Fetch, fill_of_table};
 use super::{Call, Proxy};
@@ -31,25 +32,27 @@ impl Proxy {
         &self,
         call: &Call,
         request: &ReadRequest<'_>,
-    ) -> Result<Found, Answer> {
+    ) -> Result<Read, Refusal> {
         let Some(entry) = self.entry_of(request).await? else {
-            return Err(self.pass(call).await);
+            return Ok(Read::Passed(self.pass(call).await));
         };
         // The store may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
         if !self.mode.may_hit(now) {
             let place = self.place(call, Need::Fill).await?;
             let (result, _) = self.fetch_item(&entry, call).await;
-            return place.end_with_result(self.fetched(entry, result, CacheOutcome::Bypass));
+            return place
+                .end_with_result(self.fetched(entry, result, CacheOutcome::Bypass))
+                .map(Read::Found);
         }
         if let Some(item) = self.items.lookup(&entry.table.handle, entry.key.as_bytes(), now) {
             self.count_items(&entry.table, [&item], 0);
-            return Ok(found(entry.table, item, CacheOutcome::Hit));
+            return Ok(Read::Found(found(entry.table, item, CacheOutcome::Hit)));
         }
         let place = self.place(call, Need::Fill).await?;
         self.count_items(&entry.table, [], 1);
         let result = self.fill_item(&entry, call).await;
-        place.end_with_result(self.fetched(entry, result, CacheOutcome::Miss))
+        place.end_with_result(self.fetched(entry, result, CacheOutcome::Miss)).map(Read::Found)
     }
 
     /// Finds a replica's item in the cache or the store. `None`: the request names no item.
@@ -57,7 +60,7 @@ impl Proxy {
         &self,
         call: &Call,
         request: &ReadRequest<'_>,
-    ) -> Option<Result<Found, Answer>> {
+    ) -> Option<Result<Found, Refusal>> {
         let entry = self.entry_of(request).await.ok()??;
         let result = self.fill_item(&entry, call).await;
         Some(self.fetched(entry, result, CacheOutcome::Miss))
@@ -67,7 +70,7 @@ impl Proxy {
     async fn entry_of<'r>(
         &self,
         request: &'r ReadRequest<'_>,
-    ) -> Result<Option<Entry<'r>>, Answer> {
+    ) -> Result<Option<Entry<'r>>, Refusal> {
         let [part] = request.parts() else { unreachable!("GetItem has one table") };
         let Some(table) = self.table(&part.table, Instant::now()).await? else { return Ok(None) };
         let primary_key = part.keys.first().and_then(|key| key.decode(&table.key_schema));
@@ -114,7 +117,7 @@ impl Proxy {
         entry: Entry<'_>,
         result: FillResult<Failure>,
         outcome: CacheOutcome,
-    ) -> Result<Found, Answer> {
+    ) -> Result<Found, Refusal> {
         if let Err(Failure::Refused(answered)) = &result {
             self.note_error(entry.name, answered);
         }

@@ -3,7 +3,7 @@
 use stator_dax_cache::item_key;
 use stator_dax_cluster::CacheChange;
 use stator_dax_codec::wire::{Members, parse_item};
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::Refusal;
 use stator_model::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
@@ -11,7 +11,7 @@ use super::{Call, Proxy};
 
 impl Proxy {
     /// Drops the item with the request's `Key`, or else all entries of its table. Returns when no node serves them any more.
-    pub(crate) async fn invalidate(&self, call: &Call) -> Result<(), Answer> {
+    pub(crate) async fn invalidate(&self, call: &Call) -> Result<(), Refusal> {
         if self.mode.is_sidecar() {
             return Err(ApiError::validation(
                 "A sidecar follows its cluster. Send the invalidation to a cache node.",

@@ -9,16 +9,17 @@ use stator_dax_codec::read::{CapacityMode, ReadRequest, TableItems};
 use stator_dax_codec::wire::{
     Members, ObjectWriter, ReadCapacity, array, batch_parts, item_json, parse_read,
 };
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_model::json::{Object, write_list};
 use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
 
+use super::reads::Read;
 use super::reads::{Content, Found, FoundItems};
 use super::{Call, Proxy};
 
 impl Proxy {
-    pub(super) async fn read_json(&self, call: &Call) -> Result<Answer, Answer> {
+    pub(super) async fn read_json(&self, call: &Call) -> Result<Answer, Refusal> {
         let Some(request) = parse_read(call.operation, &call.body, &self.projections)? else {
             return Box::pin(self.pass_parsed(call)).await;
         };
@@ -26,7 +27,10 @@ impl Proxy {
         let mut found = match self.hit(&call.sender, &request, Instant::now()) {
             Some(found) => found,
             // Boxed, so that a hit does not copy the large future of a call to the store.
-            None => Box::pin(self.read(call, &request)).await?,
+            None => match Box::pin(self.read(call, &request)).await? {
+                Read::Found(found) => found,
+                Read::Passed(answer) => return Ok(answer),
+            },
         };
         if let Content::Items(items) = &mut found.content {
             self.add_json(&request, items);
@@ -53,7 +57,7 @@ pub(super) async fn answer(
     call: &Call,
     request: &ReadRequest<'_>,
     Found { outcome, content }: Found,
-) -> Result<Answer, Answer> {
+) -> Result<Answer, Refusal> {
     match content {
         Content::Page(_, page) => Ok(page_answer(request, page, outcome)),
         Content::Items(found) if request.operation == Operation::GetItem => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use stator_dax_cache::{CacheKey, WriteOutcome, WriteTicket, item_key};
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::{ErrorCode, PrimaryKey};
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ impl Proxy {
         self: &Arc<Self>,
         call: &Call,
         targets: Vec<Target>,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let (proxy, sent) = (Arc::clone(self), call.clone());
         self.run_to_end("write of keys", call, async move {
             let Call { sender, operation, body, memory, invocation, .. } = sent;

@@ -7,7 +7,7 @@ use stator_access::Identity;
 use stator_admission::{Admission, AdmissionMetrics, Outcome, Request, Ticket, id_of};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Sender;
-use stator_dax_upstream::answer::{Answer, throttled};
+use stator_dax_upstream::answer::{Answer, Refusal, throttled};
 use stator_kit::task::boxed;
 use stator_model::{ApiError, ErrorCode, Operation};
 use tokio::sync::Semaphore;
@@ -68,8 +68,12 @@ impl StoreTicket {
     }
 
     /// As [`Self::end_with`], for a read that has found something, or else has an answer.
-    pub(super) fn end_with_result<T>(self, result: Result<T, Answer>) -> Result<T, Answer> {
-        self.end(result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered));
+    pub(super) fn end_with_result<T>(self, result: Result<T, Refusal>) -> Result<T, Refusal> {
+        self.end(
+            result
+                .as_ref()
+                .map_or_else(|refusal| outcome_of(refusal.answer()), |_| Outcome::Answered),
+        );
         result
     }
 

@@ -9,7 +9,7 @@ use stator_dax_cache::CacheKey;
 use stator_dax_cluster::peer::Peer;
 use stator_dax_cluster::{CacheChange, Cluster, Forward, ForwardError, Purpose, WriteTarget};
 use stator_dax_codec::wire::Members;
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::{Answer, Refusal};
 use stator_dax_upstream::{Sender, Table};
 use stator_kit::access::Principal;
 use stator_model::{ApiError, Operation};
@@ -37,7 +37,8 @@ impl Proxy {
                 }
                 Some(WriteTarget::Primary(primary)) => {
                     match self.forward(Arc::clone(cluster), primary.clone(), call).await {
-                        Ok(Ok(answer)) | Err(answer) => return answer,
+                        Ok(Ok(answer)) => return answer,
+                        Err(refusal) => return refusal.into(),
                         Ok(Err(why)) => cluster.look_again(primary, why).await,
                     }
                 }
@@ -56,7 +57,7 @@ impl Proxy {
         cluster: Arc<Cluster>,
         primary: Peer,
         call: &Call,
-    ) -> Result<Result<Answer, ForwardError>, Answer> {
+    ) -> Result<Result<Answer, ForwardError>, Refusal> {
         let (proxy, sent) = (Arc::clone(self), call.clone());
         let request =
             self.to_forward(Purpose::Write, &call.sender, call.operation, call.body.clone())?;

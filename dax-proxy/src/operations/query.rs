@@ -8,13 +8,14 @@ use stator_dax_cache::item_cache::joined;
 use stator_dax_cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
 use stator_dax_codec::read::TablePage;
 use stator_dax_codec::wire::{Members, ReadCapacity};
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
 use super::limits::Need;
 use super::page_plan::Source;
+use super::reads::Read;
 use super::reads::{Content, Found};
 use super::{Call, Proxy};
 
@@ -22,7 +23,7 @@ use super::{Call, Proxy};
 struct Miss<'a> {
     call: &'a Call,
     asked: &'a TablePage<'a>,
-    table: &'a Table,
+    table: &'a Arc<Table>,
     /// Where its page is stored, and for how long. `None` if it is not.
     entry: Option<(&'a Arc<QueryCache<Failure>>, &'a CacheKey, Duration)>,
 }
@@ -64,14 +65,14 @@ impl Proxy {
         call: &Call,
         asked: &TablePage<'_>,
         is_admitted: bool,
-    ) -> Result<Found, Answer> {
+    ) -> Result<Read, Refusal> {
         let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.mode.may_hit(now));
         // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
         if queries(Instant::now()).is_none() && !self.settings.fresh_queries {
-            return Err(self.pass(call).await);
+            return Ok(Read::Passed(self.pass(call).await));
         }
         let Some(table) = self.table(&asked.table, Instant::now()).await? else {
-            return Err(self.pass(call).await);
+            return Ok(Read::Passed(self.pass(call).await));
         };
         // The store may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
@@ -80,25 +81,19 @@ impl Proxy {
             queries(now).and_then(|queries| Some((queries, key.as_ref()?, in_use.query_ttl?)));
         if entry.is_some() {
             if let Some(page) = self.held_page(call.operation, asked, &table, now) {
-                return Ok(Found {
-                    outcome: CacheOutcome::Hit,
-                    content: Content::Page(table, page),
-                });
+                return Ok(found(table, page, CacheOutcome::Hit));
             }
             self.metrics.page_miss(call.operation);
             in_use.counters.page_misses.inc();
         }
         let place = self.place(call, Need::Fill).await?;
         let miss = Miss { call, asked, table: &table, entry };
-        let page = place.end_with_result(Box::pin(self.fill_page(&miss)).await)?;
-        Ok(Found { outcome: CacheOutcome::Miss, content: Content::Page(table, page) })
+        place.end_with_result(Box::pin(self.fill_page(&miss)).await)
     }
 
-    /// Fetches a page and stores it, or waits for the request that already does.
-    ///
-    /// # Errors
-    /// The store's answer to this request, which has the capacity that it has consumed.
-    async fn fill_page(&self, miss: &Miss<'_>) -> Result<QueryPage, Answer> {
+    /// Fetches a page and stores it, or waits for the request that already does. The request that fetches it gets the
+    /// upstream's own answer, which has the capacity that it has consumed.
+    async fn fill_page(&self, miss: &Miss<'_>) -> Result<Read, Refusal> {
         let Miss { call, asked, table, entry } = *miss;
         let (mode, index) = (self.page_mode(), asked.index.as_deref());
         let mut plan = mode.plan(|| Source::of(call, table, index));
@@ -110,9 +105,11 @@ impl Proxy {
             let ticket = match start {
                 None => None,
                 Some(PageFillStart::Lead(ticket)) => Some(ticket),
-                Some(PageFillStart::Hit(page)) => return Ok(page),
+                Some(PageFillStart::Hit(page)) => {
+                    return Ok(found(Arc::clone(table), page, CacheOutcome::Miss));
+                }
                 Some(PageFillStart::Join(flight)) => match joined(flight).await {
-                    Some(page) => return Ok(page?),
+                    Some(page) => return Ok(found(Arc::clone(table), page?, CacheOutcome::Miss)),
                     None => continue,
                 },
             };
@@ -132,13 +129,13 @@ impl Proxy {
                 _ => {}
             }
             let Some(ticket) = ticket else {
-                return Err(Answer::passed(answered?, CacheOutcome::Bypass));
+                return Ok(Read::Passed(Answer::passed(answered?, CacheOutcome::Bypass)));
             };
             let page = answered
                 .clone()
                 .and_then(|answered| page_of(&answered.body).ok_or_else(Failure::unreadable));
             ticket.finish(page.clone(), Instant::now());
-            return Err(Answer::passed(page.and(answered)?, CacheOutcome::Miss));
+            return Ok(Read::Passed(Answer::passed(page.and(answered)?, CacheOutcome::Miss)));
         }
     }
 
@@ -161,6 +158,10 @@ impl Proxy {
             false => Err(Failure::Refused(answered)),
         }
     }
+}
+
+fn found(table: Arc<Table>, page: QueryPage, outcome: CacheOutcome) -> Read {
+    Read::Found(Found { outcome, content: Content::Page(table, page) })
 }
 
 /// The page in an answer, without `ConsumedCapacity`.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use stator_dax_cache::{CacheKey, CachedItem, QueryPage, item_key, write_item_key};
 use stator_dax_codec::read::{Few, RawKey, ReadRequest, TableItems, Target};
 use stator_dax_codec::wire::ReadCapacity;
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_dax_upstream::{Sender, StoreAnswer, Table};
 use stator_model::Operation;
 use tokio::time::Instant;
@@ -18,6 +18,13 @@ use super::{Call, Proxy};
 /// Most bytes of items in one answer; other keys are unprocessed (docs/internals/dynamodb.md, "Batches"). This counts
 /// JSON, which is never smaller than what DynamoDB counts.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The result of a read that has not failed.
+pub(crate) enum Read {
+    Found(Found),
+    /// The upstream's own answer in JSON, of any status.
+    Passed(Answer),
+}
 
 /// The stored items or the stored page that answer a read. The client's protocol encodes them.
 pub(crate) struct Found {
@@ -97,18 +104,15 @@ impl Proxy {
     }
 
     /// Authorises a read, and fetches what the caches lack. `call` is the same read in JSON.
-    ///
-    /// # Errors
-    /// The finished answer in JSON: a refusal, or whatever the store has answered to a request that was passed on.
     pub(crate) async fn read(
         &self,
         call: &Call,
         request: &ReadRequest<'_>,
-    ) -> Result<Found, Answer> {
+    ) -> Result<Read, Refusal> {
         let is_admitted = self.admits(call, request).await;
         match &request.target {
             Target::Page(page) => self.query(call, page, is_admitted).await,
-            Target::Items(_) if !is_admitted => Err(self.pass(call).await),
+            Target::Items(_) if !is_admitted => Ok(Read::Passed(self.pass(call).await)),
             Target::Items(_) if request.operation == Operation::GetItem => {
                 self.get_item(call, request).await
             }

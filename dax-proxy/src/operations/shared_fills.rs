@@ -95,10 +95,11 @@ impl Proxy {
             Operation::BatchGetItem => self.batch_for_replica(&call, &request).await?,
             _ => return None,
         };
-        let (Ok(answer) | Err(answer)) = match found {
+        let answer = match found {
             Ok(found) => json_reads::answer(&call, &request, found).await,
             Err(refusal) => Err(refusal),
         };
+        let answer = answer.unwrap_or_else(Answer::from);
         // A name may have come to stand for another table meanwhile.
         for part in &tables {
             self.table_of_fill(part).await?;

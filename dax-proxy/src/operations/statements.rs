@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::{Answer, Refusal};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer};
 use stator_model::operations::{
     BatchExecuteStatementRequest, ExecuteStatementRequest, ExecuteTransactionRequest,
@@ -22,7 +22,7 @@ use super::{Call, Proxy};
 
 impl Proxy {
     /// Sends statements, and drops what they write.
-    pub(super) async fn statements(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
+    pub(super) async fn statements(self: &Arc<Self>, call: &Call) -> Result<Answer, Refusal> {
         let statements = statements(call)?;
         for statement in statements.iter().flatten() {
             stator_kit::trace::record_table(statement.table());

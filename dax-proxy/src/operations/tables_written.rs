@@ -7,7 +7,7 @@ use stator_dax_cache::TableId;
 use stator_dax_cluster::CacheChange;
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::AnswerMemory;
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_model::Operation;
 use tokio::time::Instant;
 
@@ -82,7 +82,7 @@ enum Dropped {
 }
 
 impl Proxy {
-    pub(super) async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Answer> {
+    pub(super) async fn table_operation(self: &Arc<Self>, call: &Call) -> Result<Answer, Refusal> {
         let members = Members::parse(&call.body)?;
         record_table(&members);
         match self.targets_of_update(call.operation, &members).await {
@@ -125,7 +125,7 @@ impl Proxy {
         call: &Call,
         mut written: TablesWritten,
         alters: bool,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         // This comes before the request is sent. A table that it deletes may be known only under another spelling of
         // its name.
         let mut before = self.held_of(&written).await;

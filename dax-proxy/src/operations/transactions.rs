@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use stator_dax_cache::{WriteOutcome, WriteTicket, item_key};
 use stator_dax_codec::wire::{ObjectWriter, array, item_json};
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
 use stator_kit::memory::Reservation;
 use stator_model::error::CancellationCode;
@@ -31,7 +31,7 @@ struct Written {
 }
 
 impl Proxy {
-    pub(super) async fn transact_get_items(&self, call: &Call) -> Result<Answer, Answer> {
+    pub(super) async fn transact_get_items(&self, call: &Call) -> Result<Answer, Refusal> {
         let request = TransactGetItemsRequest::parse(&call.body)?;
         for get in &request.transact_items {
             stator_kit::trace::record_table(&get.table_name);
@@ -42,7 +42,7 @@ impl Proxy {
     pub(super) async fn transact_write_items(
         self: &Arc<Self>,
         call: &Call,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let request = TransactWriteItemsRequest::parse(&call.body)?;
         for item in &request.transact_items {
             stator_kit::trace::record_table(&item.table_name);
@@ -146,8 +146,8 @@ impl Proxy {
         };
         let proxy = Arc::clone(self);
         self.tasks.spawn_background("refresh", async move {
-            if let Err(answer) = proxy.fill_batch(&request, &memory).await {
-                debug!(status = %answer.status, "the items of a transaction could not be read again");
+            if let Err(refusal) = proxy.fill_batch(&request, &memory).await {
+                debug!(status = %refusal.answer().status, "the items of a transaction could not be read again");
             }
             drop(place);
         });

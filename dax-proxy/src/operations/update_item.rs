@@ -14,7 +14,7 @@ use std::sync::Arc;
 use stator_dax_cache::{CachedItem, WriteOutcome};
 use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item};
 use stator_dax_upstream::StoreAnswer;
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_front::Invocation;
 use tokio::time::Instant;
 
@@ -37,7 +37,7 @@ impl Proxy {
         self: &Arc<Self>,
         call: &Call,
         members: Option<Members<'_>>,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let members = members.ok_or(MembersError::Malformed)?;
         let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);

@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use stator_dax_cache::{CachedItem, WriteOutcome, item_key};
 use stator_dax_cluster::CacheChange;
 use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item, plain_item};
-use stator_dax_upstream::answer::{Answer, CacheOutcome, throttled};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal, throttled};
 use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
 use stator_front::Invocation;
 use stator_kit::trace::Trace;
@@ -36,7 +36,7 @@ impl Proxy {
         self: &Arc<Self>,
         call: &Call,
         members: Option<Members<'_>>,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let members = members.ok_or(MembersError::Malformed)?;
         let table_name = members.table_name()?;
         stator_kit::trace::record_table(&table_name);
@@ -74,7 +74,7 @@ impl Proxy {
         self: &Arc<Self>,
         call: &Call,
         write: Write,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let (proxy, operation) = (Arc::clone(self), call.operation);
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
         self.run_to_end("write", call, async move {
@@ -135,7 +135,7 @@ impl Proxy {
         name: &'static str,
         call: &Call,
         write: impl Future<Output = T> + Send + 'static,
-    ) -> impl Future<Output = Result<T, Answer>> {
+    ) -> impl Future<Output = Result<T, Refusal>> {
         let started = self.check_not_delayed(call.received).and_then(|()| {
             let place = Arc::clone(&self.limits.writes).try_acquire_owned().map_err(|_| {
                 self.metrics.throttled.inc();
@@ -153,7 +153,7 @@ impl Proxy {
     pub(super) async fn write_unknown_table(
         self: &Arc<Self>,
         call: &Call,
-    ) -> Result<Answer, Answer> {
+    ) -> Result<Answer, Refusal> {
         let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
         let (sender, memory) = (call.sender.clone(), call.memory.clone());
         let invocation = call.invocation;
@@ -227,6 +227,6 @@ pub(super) fn outcome_of_silence(error: UpstreamError) -> WriteOutcome {
 }
 
 /// PutItem, UpdateItem and DeleteItem have their own words for some errors.
-pub(super) fn in_item_write(error: ApiError) -> Answer {
+pub(super) fn in_item_write(error: ApiError) -> Refusal {
     error.in_item_write().into()
 }

@@ -43,6 +43,11 @@ pub struct Answer {
     pub is_repeated: bool,
 }
 
+/// An answer that is an error, from the cache or from the upstream. It is the `Err` of every operation, and no
+/// constructor takes a success.
+#[derive(Clone, Debug)]
+pub struct Refusal(Answer);
+
 /// Why a request has no answer of its own. All requests that waited for one fill share it.
 #[derive(Clone, Debug)]
 pub enum Failure {
@@ -108,51 +113,100 @@ impl Failure {
     }
 }
 
+impl Refusal {
+    /// Passes on what the upstream has answered in place of a result. A success with such a body is unreadable.
+    fn passed(answered: StoreAnswer) -> Self {
+        match answered.status.is_success() {
+            true => Failure::unreadable().into(),
+            false => Self(Answer::passed(answered, CacheOutcome::Bypass)),
+        }
+    }
+
+    pub fn answer(&self) -> &Answer {
+        &self.0
+    }
+
+    /// Returns the id of the request, which the trace and the audit log may set.
+    pub fn request_id_mut(&mut self) -> &mut Option<HeaderValue> {
+        &mut self.0.request_id
+    }
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        refusal.0
+    }
+}
+
 impl From<ApiError> for Answer {
     fn from(error: ApiError) -> Self {
         Self::error(&error)
     }
 }
 
-impl From<Box<ApiError>> for Answer {
-    fn from(error: Box<ApiError>) -> Self {
-        Self::error(&error)
-    }
-}
-
-impl From<MembersError> for Answer {
-    fn from(error: MembersError) -> Self {
-        ApiError::from(error).into()
-    }
-}
-
 impl From<Exhausted> for Answer {
     fn from(exhausted: Exhausted) -> Self {
-        stator_front::throttled(exhausted).into()
-    }
-}
-
-impl From<Failure> for Answer {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Refused(answered) => Self::passed(answered, CacheOutcome::Bypass),
-            Failure::Upstream(error) => Self::from(error),
-        }
-    }
-}
-
-impl From<TableError> for Answer {
-    fn from(error: TableError) -> Self {
-        match error {
-            TableError::Refused(answer) => Self::passed(answer, CacheOutcome::Bypass),
-            TableError::Unreachable(error) => error.into(),
-        }
+        Refusal::from(exhausted).0
     }
 }
 
 impl From<UpstreamError> for Answer {
     fn from(error: UpstreamError) -> Self {
-        Self::error(&error.into())
+        Refusal::from(error).0
+    }
+}
+
+impl From<&ApiError> for Refusal {
+    fn from(error: &ApiError) -> Self {
+        Self(Answer::error(error))
+    }
+}
+
+impl From<ApiError> for Refusal {
+    fn from(error: ApiError) -> Self {
+        Self::from(&error)
+    }
+}
+
+impl From<Box<ApiError>> for Refusal {
+    fn from(error: Box<ApiError>) -> Self {
+        Self::from(&*error)
+    }
+}
+
+impl From<MembersError> for Refusal {
+    fn from(error: MembersError) -> Self {
+        ApiError::from(error).into()
+    }
+}
+
+impl From<Exhausted> for Refusal {
+    fn from(exhausted: Exhausted) -> Self {
+        stator_front::throttled(exhausted).into()
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(answered) => Self::passed(answered),
+            Failure::Upstream(error) => error.into(),
+        }
+    }
+}
+
+impl From<TableError> for Refusal {
+    fn from(error: TableError) -> Self {
+        match error {
+            TableError::Refused(answered) => Self::passed(answered),
+            TableError::Unreachable(error) => error.into(),
+        }
+    }
+}
+
+impl From<UpstreamError> for Refusal {
+    fn from(error: UpstreamError) -> Self {
+        ApiError::from(error).into()
     }
 }
 

@@ -11,7 +11,7 @@ use stator_dax_codec::native::{
     AttributeLists, DataRequest, Encoded, ListId, Maps, Method, Shape, Translated, encode_answer,
     encode_failure, joined, next_part,
 };
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::{Answer, Refusal};
 use stator_dax_upstream::{Sender, TableError};
 use stator_front::reserve_for_json;
 use stator_kit::memory::Reservation;
@@ -23,6 +23,7 @@ use super::NativeService;
 use super::reads::NativeRead;
 use crate::attribute_lists::ListRegistry;
 use crate::operations::Call;
+use crate::operations::reads::Read;
 
 /// Pauses before the node sends again what a BatchWriteItem has left unprocessed: a second and a half in all.
 const PAUSES: [Duration; 5] = [
@@ -46,7 +47,7 @@ impl NativeService {
         match trace.scope(self.try_data((sender, now), method, request, maps, memory)).await {
             Ok(bytes) => bytes,
             Err(mut refusal) => {
-                trace.record_answer(refusal.status, &mut refusal.request_id);
+                trace.record_answer(refusal.answer().status, refusal.request_id_mut());
                 self.refusal(&refusal)
             }
         }
@@ -59,7 +60,7 @@ impl NativeService {
         request: &DataRequest<'_>,
         maps: Maps,
         memory: &Reservation,
-    ) -> Result<Bytes, Answer> {
+    ) -> Result<Bytes, Refusal> {
         let unknown = || ApiError::without_message(ErrorCode::UnknownOperationException);
         let operation = method.operation().ok_or_else(unknown)?;
         self.clients.proxy.metrics.count_request(operation);
@@ -84,16 +85,12 @@ impl NativeService {
         // Boxed, so that a hit does not copy the large future of a call to the store.
         Box::pin(async {
             let (call, shape) = self.call_of((&sender, now), operation, request, memory).await?;
-            let mut answer = match (&read, operation) {
-                (Some(read), _) => match self.read(&call, read).await {
-                    Ok(bytes) => return Ok(bytes),
-                    Err(answer) => answer,
-                },
+            let answer = match (&read, operation) {
+                (Some(read), _) => return self.read(&call, read, &shape).await,
                 (None, Operation::BatchWriteItem) => self.write_whole_batch(call).await?,
                 (None, _) => proxy.call(call).await,
             };
-            Trace::current().record_answer(answer.status, &mut answer.request_id);
-            Ok(self.encode(&sender, &shape, maps, &answer).await)
+            Ok(self.encode(&sender, &shape, maps, answer).await)
         })
         .await
     }
@@ -105,7 +102,7 @@ impl NativeService {
         operation: Operation,
         request: &DataRequest<'_>,
         memory: &Reservation,
-    ) -> Result<(Call, Shape), Answer> {
+    ) -> Result<(Call, Shape), Refusal> {
         let mut schemas = BTreeMap::new();
         for table in &request.tables {
             let schema = self.key_schema(sender, operation, table).await?;
@@ -117,24 +114,34 @@ impl NativeService {
         Ok((Call { sender, operation, body, memory, received, invocation: None }, shape))
     }
 
-    /// Answers a read that must be authorised or fetched. An error is an answer in JSON, which may be a success.
-    async fn read(&self, call: &Call, read: &NativeRead<'_, '_>) -> Result<Bytes, Answer> {
+    /// Answers a read that must be authorised or fetched.
+    async fn read(
+        &self,
+        call: &Call,
+        read: &NativeRead<'_, '_>,
+        shape: &Shape,
+    ) -> Result<Bytes, Refusal> {
         let proxy = &self.clients.proxy;
         let audit = |outcome, request_id: &mut _| {
             proxy.auditor.read(&call.sender, call.operation, &call.body, outcome, request_id);
         };
-        let found = proxy.read(call, &read.request).await.map_err(|mut answer| {
-            audit(answer.outcome, &mut answer.request_id);
-            answer
-        })?;
-        let (bytes, mut request_id) = (self.answer_read(read, found.content).await?, None);
-        audit(found.outcome, &mut request_id);
-        Trace::current().record_answer(StatusCode::OK, &mut request_id);
-        Ok(bytes)
+        match proxy.read(call, &read.request).await {
+            Ok(Read::Found(found)) => {
+                let (bytes, mut request_id) = (self.answer_read(read, found.content).await?, None);
+                audit(found.outcome, &mut request_id);
+                Trace::current().record_answer(StatusCode::OK, &mut request_id);
+                Ok(bytes)
+            }
+            Ok(Read::Passed(mut answer)) => {
+                audit(answer.outcome, &mut answer.request_id);
+                Ok(self.encode(read.sender, shape, read.maps, answer).await)
+            }
+            Err(refusal) => Ok(self.encode(read.sender, shape, read.maps, refusal.into()).await),
+        }
     }
 
     /// Sends a BatchWriteItem again until the store has left nothing unprocessed, because some clients cannot do that.
-    async fn write_whole_batch(&self, call: Call) -> Result<Answer, Answer> {
+    async fn write_whole_batch(&self, call: Call) -> Result<Answer, Refusal> {
         let mut pauses = PAUSES.into_iter();
         let mut answer = self.clients.proxy.call(call.clone()).await;
         while let Some(left) = next_part(&call.body, &answer.body) {
@@ -164,7 +171,7 @@ impl NativeService {
         &self,
         request: &DataRequest<'_>,
         schemas: &BTreeMap<String, KeySchema>,
-    ) -> Result<Translated, Answer> {
+    ) -> Result<Translated, Refusal> {
         // Each round finds at least one more list.
         loop {
             let lists = Asked { lists: self.lists.as_ref(), missing: Mutex::default() };
@@ -185,9 +192,16 @@ impl NativeService {
     }
 
     /// The answer in the native form. The lists that it refers to are on disk before this returns.
-    async fn encode(&self, sender: &Sender, shape: &Shape, maps: Maps, answer: &Answer) -> Bytes {
+    async fn encode(
+        &self,
+        sender: &Sender,
+        shape: &Shape,
+        maps: Maps,
+        mut answer: Answer,
+    ) -> Bytes {
+        Trace::current().record_answer(answer.status, &mut answer.request_id);
         self.clients.proxy.metrics.count_outcome(answer.status);
-        match self.try_encode(sender, shape, maps, answer).await {
+        match self.try_encode(sender, shape, maps, &answer).await {
             Ok(bytes) => bytes,
             Err(error) => self.refusal(&error.into()),
         }
@@ -213,7 +227,8 @@ impl NativeService {
     }
 
     /// Encodes the answer to a request that was refused before it was translated.
-    pub(super) fn refusal(&self, answer: &Answer) -> Bytes {
+    pub(super) fn refusal(&self, refusal: &Refusal) -> Bytes {
+        let answer = refusal.answer();
         self.clients.proxy.metrics.count_outcome(answer.status);
         encode_failure(answer.status, &answer.body, request_id(answer), self.lists.as_ref()).into()
     }
@@ -224,7 +239,7 @@ impl NativeService {
         sender: &Sender,
         operation: Operation,
         table: &str,
-    ) -> Result<KeySchema, Answer> {
+    ) -> Result<KeySchema, Refusal> {
         let proxy = &self.clients.proxy;
         stator_kit::trace::record_table(table);
         proxy.authorize_schema(sender, operation, table).await?;

@@ -11,7 +11,7 @@ use stator_dax_codec::native::{
 };
 use stator_dax_codec::read::{ReadRequest, TableItems, TablePage, Target};
 use stator_dax_codec::wire::{ReadCapacity, parse_item_bytes};
-use stator_dax_upstream::answer::{Answer, CacheOutcome};
+use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_dax_upstream::{Sender, Table};
 use stator_kit::memory::Reservation;
 use stator_model::{ApiError, Operation};
@@ -36,7 +36,7 @@ impl NativeService {
         &self,
         read: &NativeRead<'_, '_>,
         content: Content,
-    ) -> Result<Bytes, Answer> {
+    ) -> Result<Bytes, Refusal> {
         match (content, &read.request.target) {
             (Content::Items(mut found), _) => {
                 read.memory.reserve(found.cost_bytes()).await?;
@@ -116,7 +116,7 @@ impl NativeService {
         asked: &TablePage<'_>,
         table: &Table,
         page: &QueryPage,
-    ) -> Result<Bytes, Answer> {
+    ) -> Result<Bytes, Refusal> {
         let schemas = [(asked.table.to_string(), table.key_schema.clone())].into();
         let shape = self.translated(read.data, &schemas).await?.shape;
         let answer = Answer::ok(page.body.clone(), CacheOutcome::Hit);

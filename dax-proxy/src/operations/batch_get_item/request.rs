@@ -9,7 +9,7 @@ use stator_dax_cluster::Fill;
 use stator_dax_codec::read::{CapacityMode, ReadRequest, TableItems};
 use stator_dax_codec::wire::{Members, ObjectWriter, array, batch_parts, item_json, parse_item};
 use stator_dax_upstream::Table;
-use stator_dax_upstream::answer::Answer;
+use stator_dax_upstream::answer::Refusal;
 use tokio::time::Instant;
 
 use super::KeyState;
@@ -44,7 +44,7 @@ impl<'a> BatchRequest<'a> {
         proxy: &Proxy,
         asked: &'a ReadRequest<'_>,
         body: &'a [u8],
-    ) -> Result<Option<Self>, Answer> {
+    ) -> Result<Option<Self>, Refusal> {
         let mut request = Self { cached: Vec::new(), passed: Vec::new(), capacity: asked.capacity };
         for asked in asked.parts() {
             let table = proxy.table(&asked.table, Instant::now()).await?;
