@@ -1,7 +1,7 @@
 //! Who sends a request, and whether the caches may answer it (ADR 0020, ADR 0041).
 //!
-//! A cache only ever decides to *allow*. It passes every other request on as its caller, so the store refuses and audits it.
-//! A node decides by the store's snapshot. A sidecar gets no policy: it asks a node for permits.
+//! A cache only ever decides to *allow*. It passes every other request on as its caller, so the upstream refuses and audits it.
+//! A node decides by the upstream's snapshot. A sidecar gets no policy: it asks a node for permits.
 
 mod audit;
 mod follower;
@@ -11,7 +11,9 @@ mod policies;
 mod view;
 
 pub(crate) use self::audit::Auditor;
-pub(crate) use self::follower::{SnapshotFollower, may_have_snapshot, wait_until_store_encrypts};
+pub(crate) use self::follower::{
+    SnapshotFollower, may_have_snapshot, wait_until_upstream_encrypts,
+};
 pub(crate) use self::gate::Gate;
 pub(crate) use self::policies::{Policies, State};
 pub(crate) use self::view::{Access, Decider, View};

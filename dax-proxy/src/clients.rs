@@ -5,7 +5,7 @@
 //! 1. `kit` accepts the connection, if there are not too many.
 //! 2. [`protocol`] tells which protocol it speaks.
 //! 3. [`http`] or [`native`] finds the operation, reserves memory and verifies the caller.
-//! 4. [`crate::operations`] authorises the caller and looks into a cache. Only a request that must wait for the store takes a
+//! 4. [`crate::operations`] authorises the caller and looks into a cache. Only a request that must wait for the upstream takes a
 //!    place among the requests in flight.
 
 mod auto_scaling;
@@ -35,7 +35,7 @@ pub(crate) struct Clients {
     pub(crate) front: Front,
     pub(crate) gate: Gate,
     pub(crate) requires_tls: bool,
-    /// The Region of the store.
+    /// The Region of the upstream.
     pub(crate) region: String,
     /// The memory budget of the requests in flight.
     pub(crate) memory: Budget,

@@ -1,13 +1,13 @@
-//! Invariant 6 over several nodes in simulated time, against a model of the store and its history.
+//! Invariant 6 over several nodes in simulated time, against a model of the upstream and its history.
 //!
 //! Three nodes run all code of a process but its sockets ([`node`]): the caches with their fences, the sessions, leases
-//! and election of [`super`], the operations and the client of the store. The connections between them are simulated.
+//! and election of [`super`], the operations and the client of the upstream. The connections between them are simulated.
 //! Messages are late, overtake each other and get lost, and links are cut ([`network`]). The API server is slow, stalls or
 //! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may lack the calls that release 0.4 lacks ([`Release`]).
-//! The store executes requests that were given up ([`store`]). Processes die and come back, and entries are evicted.
+//! The upstream executes requests that were given up ([`upstream`]). Processes die and come back, and entries are evicted.
 //! Time stands still while any task can run, so that minutes take a moment, and a run depends only on its seed.
 //!
-//! The checker knows everything that the store has ever held and, for each key, the newest write that was acknowledged
+//! The checker knows everything that the upstream has ever held and, for each key, the newest write that was acknowledged
 //! when a read began. The read, which may be a Query, must return that write or a later one. A write past the cluster must be seen when the
 //! entry expires.
 //!
@@ -24,7 +24,7 @@ mod elections;
 mod network;
 mod node;
 mod scenarios;
-mod store;
+mod upstream;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::network::{Cut, Fault, Network, Release};
 use self::node::Node;
-use self::store::{Store, Version, item};
+use self::upstream::{ModelUpstream, Version, item};
 use crate::operations::Call;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -58,7 +58,7 @@ const FOREIGN: &str = "foreign";
 const CLIENTS: usize = 6;
 /// Lifetime of an entry.
 const TTL: Duration = Duration::from_secs(6);
-/// How much older an entry may be than its age says: the time that it took from the store, and from node to node.
+/// How much older an entry may be than its age says: the time that it took from the upstream, and from node to node.
 const UNSEEN: Duration = Duration::from_secs(3);
 /// Simulated duration of one run.
 const LASTS: Duration = Duration::from_secs(30);
@@ -112,7 +112,7 @@ struct Counts {
 struct World {
     random: Arc<SeededRandom>,
     network: Arc<Network>,
-    store: Arc<Store>,
+    upstream: Arc<ModelUpstream>,
     nodes: Mutex<BTreeMap<&'static str, Arc<Node>>>,
     /// For each key, the index in its history of the newest acknowledged write.
     floors: Mutex<BTreeMap<&'static str, usize>>,
@@ -132,13 +132,13 @@ impl World {
     ) -> Self {
         let random = Arc::new(SeededRandom::new(seed));
         let network = Network::new(Arc::clone(&random), tasks.clone(), mistake);
-        let store = Store::new(Arc::clone(&random), tasks.clone());
+        let upstream = ModelUpstream::new(Arc::clone(&random), tasks.clone());
         let world = Self {
             nodes: Mutex::default(),
             releases,
             random,
             network,
-            store,
+            upstream,
             floors: Mutex::default(),
             next_version: Mutex::default(),
             counts: Mutex::default(),
@@ -151,7 +151,7 @@ impl World {
     }
 
     fn start(&self, name: &'static str, release: Release) {
-        let node = Node::start(name, release, &self.network, &self.store);
+        let node = Node::start(name, release, &self.network, &self.upstream);
         self.nodes.lock().insert(name, node);
     }
 
@@ -294,7 +294,7 @@ impl World {
         outcome: CacheOutcome,
     ) -> Result<(), String> {
         let now = Instant::now();
-        self.store.history(key, |held| {
+        self.upstream.history(key, |held| {
             if !held[floor..].iter().any(|(version, _)| *version == seen) {
                 let acknowledged = held[floor].0;
                 return Err(format!(
@@ -341,7 +341,7 @@ impl World {
                 (Operation::TransactWriteItems, body, vec![one, other], Some(number))
             }
         };
-        let length = |key: &&str| self.store.history(key, <[_]>::len);
+        let length = |key: &&str| self.upstream.history(key, <[_]>::len);
         let before: Vec<usize> = keys.iter().map(length).collect();
         let answer = self.call(node, operation, body).await;
         if !answer.is_some_and(|(answer, _)| answer.status.is_success()) {
@@ -350,7 +350,7 @@ impl World {
         }
         self.counts.lock().acknowledged += 1;
         for (key, before) in keys.into_iter().zip(before) {
-            let place = self.store.history(key, |held| {
+            let place = self.upstream.history(key, |held| {
                 let new = held.iter().skip(before);
                 new.map(|(held, _)| *held).position(|held| held == version)
             });
@@ -369,7 +369,7 @@ impl World {
             sleep(self.random.jitter(Duration::from_millis(100))).await;
             let node = self.node(self.one_of(&NAMES));
             match self.random.below(50) {
-                0 => self.store.write(FOREIGN, Some(self.new_version())),
+                0 => self.upstream.write(FOREIGN, Some(self.new_version())),
                 1 if node.lives() => {
                     let body = json!({"TableName": "orders", "ReplicaUpdates": []});
                     self.call(&node, Operation::UpdateTable, body).await;

@@ -33,7 +33,7 @@ pub struct Cli {
     #[command(subcommand)]
     pub action: Action,
     /// Wording of error messages for which DynamoDB has two: `classic` or `current`. Set the same value on
-    /// the store and on all its caches.
+    /// the upstream and on all its caches.
     #[arg(long, env = "STATOR_WORDING", default_value_t = Wording::Current, global = true)]
     pub wording: Wording,
 }
@@ -54,17 +54,17 @@ pub enum Action {
 pub enum Command {
     /// Runs on a developer's machine: serves any caller, and listens on loopback only.
     Dev(DevArgs),
-    /// Runs a cache node: verifies every signature, and signs requests to the store with its own key.
+    /// Runs a cache node: verifies every signature, and signs requests to the upstream with its own key.
     Serve(ServeArgs),
     /// Runs in a pod, in front of a cache cluster: listens on loopback, serves hits to callers with its own key or role, and
     /// forwards all other requests.
     Sidecar(SidecarArgs),
 }
 
-/// Flags of an https store.
+/// Flags of an https upstream.
 #[derive(Args, Clone, Debug)]
 pub struct UpstreamTlsArgs {
-    /// PEM file of the CA certificates that an https store is verified against. It is read again when it changes.
+    /// PEM file of the CA certificates that an https upstream is verified against. It is read again when it changes.
     #[arg(
         long,
         env = "STATOR_UPSTREAM_CA_FILE",
@@ -77,7 +77,7 @@ pub struct UpstreamTlsArgs {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The endpoint of the store is not an http or https URL, or has a path.
+    /// The endpoint of the upstream is not an http or https URL, or has a path.
     #[error("{0}: must be an http or https URL without a path")]
     Upstream(Uri),
     /// `dev` takes any caller, and a sidecar is for its own pod.
@@ -175,7 +175,7 @@ fn table_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Returns the first of the store's endpoints, and the others.
+/// Returns the first of the upstream's endpoints, and the others.
 fn checked_upstreams(upstreams: Vec<Uri>) -> Result<(Uri, Vec<Uri>), ConfigError> {
     let mut checked = upstreams.into_iter().map(checked_upstream);
     let first = checked.next().unwrap_or_else(|| Err(ConfigError::Upstream(Uri::default())))?;

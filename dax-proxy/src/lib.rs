@@ -1,7 +1,7 @@
 //! A DAX-compatible cache in front of any DynamoDB endpoint.
 //!
 //! A request flows one way: `clients` speaks the protocol, `access` decides who may read, [`cache`] holds items and pages, and
-//! `upstream` sends requests to the store. `operations` takes each request through these steps. `wire` and `native` are the pure
+//! `upstream` sends requests to the upstream. `operations` takes each request through these steps. `wire` and `native` are the pure
 //! codecs of the two protocols. [`cache`] says what a hit may show, [`cluster`] extends that to several nodes, and
 //! `sidecar` says what of it holds for a cache in a pod.
 //!

@@ -13,7 +13,7 @@ use stator_kit::rng::OsRandom;
 use stator_kit::{shutdown, telemetry, tls};
 use tracing::{info, warn};
 
-/// How long requests in flight may take at a shutdown. Their deadlines at the store are shorter.
+/// How long requests in flight may take at a shutdown. Their deadlines at the upstream are shorter.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// The workspace's manifest says why.

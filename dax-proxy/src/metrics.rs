@@ -150,7 +150,7 @@ impl Metrics {
                 .create("table_misses", "Lookups that a cache could not answer, by table"),
             table_units_saved: registry.create(
                 "table_saved_read_units",
-                "Read units that the hits would have consumed at the store, by table; a page \
+                "Read units that the hits would have consumed at the upstream, by table; a page \
                 counts by the size of its JSON",
             ),
             lease_table_denied: registry.create(
@@ -162,7 +162,7 @@ impl Metrics {
             faults: registry.create("faults", "Answers with a 5xx status (DAX: FaultRequestCount)"),
             throttled: registry.create(
                 "throttled",
-                "Requests refused because too many were waiting for the store (DAX: \
+                "Requests refused because too many were waiting for the upstream (DAX: \
                 ThrottledRequestCount)",
             ),
             native_connections: registry
@@ -176,7 +176,7 @@ impl Metrics {
                 "Keys that the item cache did not hold (DAX: ItemCacheMisses)",
             ),
             fills: registry
-                .create("item_cache_fills", "Requests to the store that fill the item cache"),
+                .create("item_cache_fills", "Requests to the upstream that fill the item cache"),
             changes_seen: registry
                 .create("coherence_changes", "Records of streams that the coherent mode has read"),
             changes_dropped: registry.create(

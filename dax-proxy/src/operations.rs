@@ -39,7 +39,9 @@ use stator_dax_codec::read::Projections;
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::stalls::Stalls;
-use stator_dax_upstream::{AnswerMemory, Sender, StoreAnswer, Table, TableError, Tables, Upstream};
+use stator_dax_upstream::{
+    AnswerMemory, Sender, Table, TableError, Tables, Upstream, UpstreamAnswer,
+};
 use stator_front::Invocation;
 use stator_kit::memory::Reservation;
 use stator_kit::task::TaskOwner;
@@ -95,7 +97,7 @@ pub(crate) struct Call {
     pub(crate) invocation: Option<Invocation>,
 }
 
-/// Where the store's answer to `operation` is kept.
+/// Where the upstream's answer to `operation` is kept.
 pub(crate) fn answer_memory(operation: Operation, memory: &Reservation) -> AnswerMemory<'_> {
     match Handling::of(operation).only_reads() {
         true => AnswerMemory::Read(memory),
@@ -146,7 +148,7 @@ impl Proxy {
             Handling::Refuse => Err(self.refuse(call)),
         };
         let result = match result {
-            // The cache's own validation shows the key schema. The store authorises first.
+            // The cache's own validation shows the key schema. The upstream authorises first.
             Err(refusal)
                 if handling.writes()
                     && call.sender.has_issued_key()
@@ -173,7 +175,7 @@ impl Proxy {
         answer
     }
 
-    /// Sends the request to the store as it came.
+    /// Sends the request to the upstream as it came.
     pub(crate) async fn pass(&self, call: &Call) -> Answer {
         self.pass_within(call, answer_memory(call.operation, &call.memory)).await
     }
@@ -191,7 +193,7 @@ impl Proxy {
         })
     }
 
-    /// Sends a request to the store with the signature of its caller, which the store verifies.
+    /// Sends a request to the upstream with the signature of its caller, which the upstream verifies.
     pub(crate) async fn pass_as_signed(
         &self,
         operation: Operation,
@@ -218,7 +220,7 @@ impl Proxy {
         Ok(self.pass(call).await)
     }
 
-    /// The table that a request names; `None` if the store must tell the caller what is wrong.
+    /// The table that a request names; `None` if the upstream must tell the caller what is wrong.
     pub(crate) async fn table(
         &self,
         name: &str,
@@ -231,7 +233,7 @@ impl Proxy {
         }
     }
 
-    /// As [`Self::table`], for a request that cannot be read without its table, so that the store cannot refuse it.
+    /// As [`Self::table`], for a request that cannot be read without its table, so that the upstream cannot refuse it.
     pub(crate) async fn known_table(
         &self,
         name: &str,
@@ -242,8 +244,8 @@ impl Proxy {
         Ok(table)
     }
 
-    /// If the store says that a table is missing, the proxy forgets it.
-    pub(crate) fn note_error(&self, table_name: &str, answered: &StoreAnswer) {
+    /// If the upstream says that a table is missing, the proxy forgets it.
+    pub(crate) fn note_error(&self, table_name: &str, answered: &UpstreamAnswer) {
         if answered.is_error(ErrorCode::ResourceNotFoundException) {
             self.tables.forget(table_name);
         }

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use uuid::Uuid;
 
-use self::caches::{Caches, Stores};
+use self::caches::{Caches, Upstreams};
 use self::client_ports::ClientPorts;
 use self::cluster_node::ClusterNode;
 use self::credentials::Credentials;
@@ -42,7 +42,7 @@ pub use self::options::{
 };
 use self::ports::Ports;
 use self::readiness::Dependencies;
-use crate::access::{Auditor, may_have_snapshot, wait_until_store_encrypts};
+use crate::access::{Auditor, may_have_snapshot, wait_until_upstream_encrypts};
 use crate::attribute_lists::ListRegistry;
 use crate::clients::Clients;
 use crate::identity::{Identity, IdentityError};
@@ -68,7 +68,7 @@ pub enum StartError {
     /// A certificate or its private key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The client of the store cannot be set up.
+    /// The client of the upstream cannot be set up.
     #[error(transparent)]
     Upstream(#[from] UpstreamStartError),
     /// The lease that elects the primary cannot be used.
@@ -99,7 +99,7 @@ pub struct Running {
     pub peer_address: Option<SocketAddr>,
     /// Where the proxy serves liveness, readiness and metrics.
     pub ops_address: SocketAddr,
-    /// Ready once the store has answered, and the node has joined its primary.
+    /// Ready once the upstream has answered, and the node has joined its primary.
     pub readiness: Readiness,
     /// Cancelled when the proxy begins to stop, so that it does not become ready afterwards.
     serving: CancellationToken,
@@ -148,14 +148,14 @@ impl Running {
         log_start(&options, &region, identity.as_ref());
         let native = NativeState::open(&options, identity.as_ref(), &base)?;
 
-        let stores = Stores::new(&options, &region, &mut base)?;
-        let store = Arc::clone(&stores.store);
-        keep_renewed(renewal, &store, &region, &base);
+        let upstreams = Upstreams::new(&options, &region, &mut base)?;
+        let upstream = Arc::clone(&upstreams.upstream);
+        keep_renewed(renewal, &upstream, &region, &base);
         let mut ports = Ports::bind(&options).await?;
         let addresses = ports.addresses;
         let (auditor, audit) = start_audit(&options, &region, &mut base)?;
 
-        let caches = Caches::new(&options, stores, &mut base);
+        let caches = Caches::new(&options, upstreams, &mut base);
         let node = match (options.cluster.take(), ports.peers.take()) {
             (Some(cluster), Some(listener)) => {
                 let me = cluster_node::member(&cluster, native.node_id, addresses);
@@ -177,11 +177,11 @@ impl Running {
             node.start(requests, &mut base).await?;
         }
         caches.start_feed_reader(&mut base);
-        native.follow_encryption(&options, Arc::clone(&store), &base);
+        native.follow_encryption(&options, Arc::clone(&upstream), &base);
 
         let dependencies = Dependencies {
             policies,
-            store,
+            upstream,
             cluster: cluster.clone(),
             credentials: credentials.store(),
             lease_table_denied: base.metrics.lease_table_denied.clone(),
@@ -325,11 +325,11 @@ async fn first_key(
     Ok(Some(renewal))
 }
 
-fn keep_renewed(renewal: Option<KeyRenewal>, store: &Upstream, region: &str, base: &Base) {
+fn keep_renewed(renewal: Option<KeyRenewal>, upstream: &Upstream, region: &str, base: &Base) {
     if let Some(renewal) = renewal {
         base.spawn_until_stopped(
             "key renewal",
-            renewal.run(Arc::clone(&store.key), region.to_owned()),
+            renewal.run(Arc::clone(&upstream.key), region.to_owned()),
         );
     }
 }
@@ -390,18 +390,18 @@ impl NativeState {
         Ok(Self { node_id: native_node_id(id), lists: Arc::new(lists) })
     }
 
-    /// Encrypts the lists once the store encrypts. With an issued key it does so at once, because a node then gets no snapshot.
+    /// Encrypts the lists once the upstream encrypts. With an issued key it does so at once, because a node then gets no snapshot.
     /// Either implies format level 3.
-    fn follow_encryption(&self, options: &Options, store: Arc<Upstream>, base: &Base) {
+    fn follow_encryption(&self, options: &Options, upstream: Arc<Upstream>, base: &Base) {
         let (lists, random) = (Arc::clone(&self.lists), Arc::clone(&base.random));
         let may_poll = options.data_dir.is_some()
             && matches!(&options.upstream_key, UpstreamKey::Static(key) if may_have_snapshot(&options.upstream, key));
         base.spawn_until_stopped("encrypt attribute lists", async move {
-            if !store.key.is_issued() {
+            if !upstream.key.is_issued() {
                 tokio::select! {
                     biased;
-                    () = store.encrypts.notified() => {}
-                    () = wait_until_store_encrypts(&store, &random), if may_poll => {}
+                    () = upstream.encrypts.notified() => {}
+                    () = wait_until_upstream_encrypts(&upstream, &random), if may_poll => {}
                 }
             }
             lists.encrypt().await;

@@ -6,7 +6,7 @@
 //!
 //! # Promise
 //!
-//! As long as the store answers, a hit is at most a second older than the newest change of its item, whoever made it:
+//! As long as the upstream answers, a hit is at most a second older than the newest change of its item, whoever made it:
 //!
 //! - A record drops its item, unless the cache holds exactly what the record says, as it does after its own writes. For
 //!   the fences a record is a write of unknown outcome, so that fills in flight are not stored either.
@@ -55,18 +55,18 @@ const COVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a replica asks which streams the primary reads, apart from the start of a session.
 const LIST_EVERY: Duration = Duration::from_secs(10);
 
-/// Amazon has an endpoint of its own for streams. Any other store has them at the same endpoint.
-pub(crate) fn streams_endpoint(store: &Uri) -> Uri {
-    let amazons = store.authority().filter(|authority| {
+/// Amazon has an endpoint of its own for streams. Any other upstream has them at the same endpoint.
+pub(crate) fn streams_endpoint(upstream: &Uri) -> Uri {
+    let amazons = upstream.authority().filter(|authority| {
         let host = authority.host();
         host.starts_with("dynamodb.")
             && (host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn"))
     });
     let moved = amazons.and_then(|authority| {
-        let scheme = store.scheme_str()?;
+        let scheme = upstream.scheme_str()?;
         format!("{scheme}://streams.{authority}").parse().ok()
     });
-    moved.unwrap_or_else(|| store.clone())
+    moved.unwrap_or_else(|| upstream.clone())
 }
 
 /// All streams that are read.
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn amazons_streams_have_an_endpoint_of_their_own() {
-        for (store, streams) in [
+        for (upstream, streams) in [
             (
                 "https://dynamodb.eu-west-1.amazonaws.com",
                 "https://streams.dynamodb.eu-west-1.amazonaws.com",
@@ -243,7 +243,7 @@ mod tests {
             ),
             ("http://dynamodb.shop.svc:8000", "http://dynamodb.shop.svc:8000"),
         ] {
-            let found = streams_endpoint(&store.parse().unwrap());
+            let found = streams_endpoint(&upstream.parse().unwrap());
             assert_eq!(found.to_string().trim_end_matches('/'), streams);
         }
     }

@@ -111,7 +111,7 @@ impl CachedItem {
     /// Decodes the attributes that the paths of `projection` begin with; `None` if there is no item.
     ///
     /// # Errors
-    /// The item's JSON, which comes from the store, cannot be read.
+    /// The item's JSON, which comes from the upstream, cannot be read.
     pub fn attributes_of(
         &self,
         projection: &ProjectionExpression,
@@ -132,7 +132,7 @@ impl CachedItem {
         }
     }
 
-    /// Returns what an eventually consistent read of the item consumes at the store.
+    /// Returns what an eventually consistent read of the item consumes at the upstream.
     pub fn read_capacity(&self) -> ReadCapacity {
         match self {
             Self::Present(encodings) => {

@@ -65,9 +65,9 @@ pub struct FillFence {
 /// How a write has ended, as far as the cache knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteEnd {
-    /// The store has confirmed the write.
+    /// The upstream has confirmed the write.
     Acknowledged,
-    /// The store has refused it and surely written nothing.
+    /// The upstream has refused it and surely written nothing.
     NotExecuted,
     /// Nobody knows.
     Unknown,

@@ -93,7 +93,7 @@ impl TableHandle {
         self.state.global_indexes.lock().contains(index)
     }
 
-    /// Remembers that the store serves this index only eventually consistently.
+    /// Remembers that the upstream serves this index only eventually consistently.
     pub fn note_global(&self, index: &str) {
         self.state.global_indexes.lock().insert(index.to_owned());
     }

@@ -54,7 +54,7 @@ enum Origin {
 /// The part of an entry's life that is over. A copy on another node inherits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Age {
-    /// Time since the item came from the store.
+    /// Time since the item came from the upstream.
     pub elapsed: Duration,
     /// Whether the entry lives only for [`BRIEF`].
     pub is_brief: bool,
@@ -120,11 +120,11 @@ pub enum FillStart<E: Clone> {
 /// How a write has ended, with the new item if it is known.
 #[derive(Clone, Debug)]
 pub enum WriteOutcome {
-    /// The store has acknowledged the write, and the item is now this.
+    /// The upstream has acknowledged the write, and the item is now this.
     Image(CachedItem),
     /// The write is over and may have changed the item, but the new item is not known here.
     NoImage,
-    /// The store refused the write, and surely wrote nothing.
+    /// The upstream refused the write, and surely wrote nothing.
     NotExecuted,
     /// The write may have happened, or may still happen.
     Unknown,
@@ -371,7 +371,7 @@ impl<E: Clone> ItemCache<E> {
             (WriteVerdict::Store, Some(stored)) => {
                 // The observer cannot tell others that an entry is brief, so they get none.
                 self.tell(key, (stored.origin == Origin::Written).then_some(&stored.item), now);
-                // The whole table was dropped since the write began: the store may have executed another write after
+                // The whole table was dropped since the write began: the upstream may have executed another write after
                 // this one, of which only the table is known. This looks after the observer was told, so that it learns
                 // of a drop that comes now after this.
                 if table.generation() != *generation {

@@ -19,7 +19,7 @@ pub struct TableId([u8; 16]);
 impl TableId {
     /// Reads a `TableId`. Text that is not a UUID is hashed to 128 bits (XXH3).
     ///
-    /// The text comes from the store and not from clients, so a plain hash is enough against collisions.
+    /// The text comes from the upstream and not from clients, so a plain hash is enough against collisions.
     pub fn from_text(text: &str) -> Self {
         match uuid::Uuid::try_parse(text) {
             Ok(uuid) => Self(uuid.into_bytes()),

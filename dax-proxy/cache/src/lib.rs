@@ -18,15 +18,15 @@
 //! 3. *Of overlapping writes on one key none is stored.* Their answers may overtake each other, so the last answer need
 //!    not belong to the last commit. The cache drops the key.
 //! 4. *An unknown outcome drops the key.* A write that timed out may have happened, and the old item must not outlive
-//!    it. A write that the store refused did not happen, so the entry stays.
+//!    it. A write that the upstream refused did not happen, so the entry stays.
 //! 5. *The cache changes before the writer is answered*, and in the same critical section as the decision.
 //!
 //! Fills read consistently (`--fill-consistency=strong`), so that a fill which begins after an acknowledged write sees
 //! it. With `eventual` a fill may read a replica that lags, and invariant 6 becomes weaker: for at most one TTL, a hit
-//! may show what the store itself answered to an eventually consistent read.
+//! may show what the upstream itself answered to an eventually consistent read.
 //!
-//! The cache does not promise to see writes that go past it (directly to the store, by TTL, by a global table) before
-//! the entry expires. If a write's outcome stays unknown, the store may execute it after its key was dropped and filled
+//! The cache does not promise to see writes that go past it (directly to the upstream, by TTL, by a global table) before
+//! the entry expires. If a write's outcome stays unknown, the upstream may execute it after its key was dropped and filled
 //! again. Nobody was told that it succeeded, and such entries live only briefly: see [`lifetimes`].
 //!
 //! # Concurrency

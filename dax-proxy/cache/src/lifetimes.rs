@@ -41,13 +41,13 @@ pub struct Lifetimes {
     attribute: RwLock<TtlAttribute>,
 }
 
-/// The attribute by which the store deletes the expired items of a table.
+/// The attribute by which the upstream deletes the expired items of a table.
 #[derive(Clone, Default)]
 pub enum TtlAttribute {
-    /// The store has not been asked, or has not answered.
+    /// The upstream has not been asked, or has not answered.
     #[default]
     Unknown,
-    /// The table has none, or the store refuses to tell.
+    /// The table has none, or the upstream refuses to tell.
     Absent,
     /// Its name, and the clock that its timestamps are compared with.
     Named(String, SharedClock),
@@ -97,7 +97,7 @@ impl Lifetimes {
         expiry.version == self.version.load(Ordering::Acquire)
     }
 
-    /// Returns when an entry of this `age` ends. The store deletes an expired item at some later time, so until then its
+    /// Returns when an entry of this `age` ends. The upstream deletes an expired item at some later time, so until then its
     /// entries live for [`BRIEF`].
     pub(super) fn expiry_of(&self, item: &CachedItem, age: Duration) -> Expiry {
         let attribute = self.attribute.read();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_timestamp_that_the_store_would_act_on_ends_an_entry() {
+    fn only_a_timestamp_that_the_upstream_would_act_on_ends_an_entry() {
         let lifetimes = Lifetimes::default();
         lifetimes.set_attribute(TtlAttribute::Named("é".to_owned(), Arc::new(Fixed)));
         for (json, age_millis) in [

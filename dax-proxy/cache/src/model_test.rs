@@ -1,8 +1,8 @@
-//! Invariant 6 under random interleavings, against a naive model of the store and its history.
+//! Invariant 6 under random interleavings, against a naive model of the upstream and its history.
 //!
 //! Requests are cut into the steps that the network can separate: begun here, executed there, answered here (or never).
 //! A seeded driver mixes the steps of many requests on few keys, with evictions, passing time and dropped tables. The
-//! checker knows the whole history of the store and, for each key, the last write that was acknowledged, or executed
+//! checker knows the whole history of the upstream and, for each key, the last write that was acknowledged, or executed
 //! and then given up. Everything that the cache serves must be from that write or later.
 //!
 //! The checker also knows which entries must exist. An entry ends only by a write of its key, expiry, eviction, or the
@@ -319,7 +319,7 @@ impl World {
         let now = self.now;
         match self.pending.swap_remove(index) {
             Pending::Write { key, ticket, image, .. } if chance == 0 => {
-                // Given up before the store has executed it, which may still happen.
+                // Given up before the upstream has executed it, which may still happen.
                 self.end_write(key);
                 ticket.finish(WriteOutcome::Unknown, now);
                 self.model(key).unknown_outcome(now);
@@ -336,7 +336,7 @@ impl World {
                 self.pending.push(Pending::Written { key, ticket, at, knows_image, drops, alone });
             }
             Pending::Written { key, ticket, at, .. } if chance == 0 => {
-                // The store has executed it, and the answer is lost, or the request was dropped. Nobody was told that
+                // The upstream has executed it, and the answer is lost, or the request was dropped. Nobody was told that
                 // it has happened, but the old item must not be served any more.
                 self.end_write(key);
                 // A dropped ticket reads the real clock, and a run must not depend on that.

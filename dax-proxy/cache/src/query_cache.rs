@@ -1,9 +1,9 @@
 //! The query cache: whole pages of Query and Scan, found by the full normalised request.
 //!
 //! A page lives to its TTL, or until a write in its [`PageScope`]. It does not fill the item cache
-//! (docs/internals/dynamodb.md, "DAX behaviour"). Of several equal requests that miss at once, one asks the store.
+//! (docs/internals/dynamodb.md, "DAX behaviour"). Of several equal requests that miss at once, one asks the upstream.
 //!
-//! A fill takes the stamp of its scope before it reads. A write changes that stamp after the store has executed it, and before
+//! A fill takes the stamp of its scope before it reads. A write changes that stamp after the upstream has executed it, and before
 //! it is acknowledged. So a page from a consistent read is never served, or joined, once it lacks an acknowledged write.
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ const INDEX_LAG: Duration = Duration::from_secs(5);
 /// The lifetime of a page with [`PageScope::Unreported`]. It is within the delay that a sidecar promises.
 const UNREPORTED_FOR: Duration = Duration::from_secs(1);
 
-/// A page as the store answered it, without `ConsumedCapacity`.
+/// A page as the upstream answered it, without `ConsumedCapacity`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryPage {
     /// The answer's JSON object.
@@ -97,10 +97,10 @@ impl Weigh for StoredPage {
     }
 }
 
-/// The result of a fill: a page, or the store's failure `E`.
+/// The result of a fill: a page, or the upstream's failure `E`.
 pub type PageFlight<E> = watch::Receiver<Option<Result<QueryPage, E>>>;
 
-/// The cached pages, and the fills in flight. `E` is the store's failure, which waiting readers share.
+/// The cached pages, and the fills in flight. `E` is the upstream's failure, which waiting readers share.
 pub struct QueryCache<E> {
     store: Box<dyn Store<StoredPage>>,
     /// The newest fill in flight of each page: never more than requests in flight.

@@ -9,7 +9,7 @@ use super::message::{Call, Warm};
 use super::transport::call;
 use super::{Cluster, PEER_TIMEOUT};
 
-/// How long a replica waits for the primary's answer to a fill, before it reads from the store itself.
+/// How long a replica waits for the primary's answer to a fill, before it reads from the upstream itself.
 const FILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting replica checks its lease, or asks whether it has all entries.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -24,7 +24,7 @@ pub struct FillSource {
 }
 
 impl Cluster {
-    /// Returns where this node fills its misses from; `None`: from the store.
+    /// Returns where this node fills its misses from; `None`: from the upstream.
     pub fn source_of_fills(&self) -> Option<FillSource> {
         let (session, primary) = self.role.trusted_primary(Instant::now())?;
         Some(FillSource { session, primary })

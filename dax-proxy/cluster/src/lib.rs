@@ -15,7 +15,7 @@
 //!    entries if the lease lists it as in sync, else it drops them. This is safe, because the old primary took a
 //!    replica off that list before it acknowledged any write without it. When a voucher's promise expires, the holder
 //!    *pauses*: it keeps its sessions and entries for a while, but does not act as the primary.
-//! 5. *A node that sees no primary reads from the store*, strongly, and stores nothing. It acknowledges a write only
+//! 5. *A node that sees no primary reads from the upstream*, strongly, and stores nothing. It acknowledges a write only
 //!    when the write is settled: by the primary, if there is one by then, or because every other node has dropped the
 //!    key and says that it is not the primary. A node that can find out neither refuses writes before it sends them. So
 //!    does a node that finds the holder of the lease refusing connections.
@@ -27,7 +27,7 @@
 //!
 //! A write takes one more round trip, to all replicas at once, and a write through a replica takes another to the
 //! primary. When a replica dies without a word, writes wait for one second, once. Without the API server the primary
-//! stays for nine seconds at least. After that, every read and write goes to the store.
+//! stays for nine seconds at least. After that, every read and write goes to the upstream.
 
 #![expect(missing_docs, reason = "only the other crates of the cache use these items")]
 
@@ -82,7 +82,7 @@ pub use self::writes::WriteTarget;
 
 /// How long a node waits for the answer to a small call.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long it waits for the primary to identify a table, which the primary may have to ask the store for.
+/// How long it waits for the primary to identify a table, which the primary may have to ask the upstream for.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This node's part in the cluster.

@@ -277,14 +277,14 @@ pub enum TableIdentity {
         /// The stream, if it is enabled.
         stream_arn: Option<String>,
     },
-    /// The store answers something else than a table.
+    /// The upstream answers something else than a table.
     Refused {
         /// HTTP status.
         status: u16,
         /// JSON.
         body: Vec<u8>,
     },
-    /// The store does not answer, or the node that was asked is not the primary.
+    /// The upstream does not answer, or the node that was asked is not the primary.
     Unknown,
 }
 
@@ -386,7 +386,7 @@ pub struct FillOfTable {
     pub keys: Vec<Vec<u8>>,
 }
 
-/// Answers [`Fill`], as the store would.
+/// Answers [`Fill`], as the upstream would.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Filled {
     pub status: u16,

@@ -1,4 +1,4 @@
-//! The lease as an item in a table of the store, for clusters without Kubernetes (ADR 0073).
+//! The lease as an item in a table of the upstream, for clusters without Kubernetes (ADR 0073).
 //!
 //! Each write is conditional on the item's `version`, a random number that no write uses twice.
 
@@ -20,11 +20,11 @@ use super::election::{LeaseError, LeaseRecord, LeaseStore, Roster, Term, Voucher
 const TIMEOUT: Duration = Duration::from_millis(2_500);
 
 pub struct TableLease {
-    store: Arc<Upstream>,
+    upstream: Arc<Upstream>,
     table: String,
     name: String,
     random: SharedRandom,
-    /// The store's last refusal. Only a change of it is logged.
+    /// The upstream's last refusal. Only a change of it is logged.
     refusal: parking_lot::Mutex<Option<ErrorCode>>,
     /// Set to 1 by a denied call. The node clears it when it serves hits.
     denied: Gauge,
@@ -45,22 +45,22 @@ struct Stored {
 
 impl TableLease {
     pub fn new(
-        store: Arc<Upstream>,
+        upstream: Arc<Upstream>,
         table: String,
         name: String,
         random: SharedRandom,
         denied: Gauge,
     ) -> Self {
-        Self { store, table, name, random, refusal: parking_lot::Mutex::default(), denied }
+        Self { upstream, table, name, random, refusal: parking_lot::Mutex::default(), denied }
     }
 
-    /// The inner error is the store's refusal.
+    /// The inner error is the upstream's refusal.
     async fn call(
         &self,
         operation: Operation,
         body: Value,
     ) -> Result<Result<Value, ApiError>, LeaseError> {
-        let answer = self.store.call_urgently(operation, body.to_string().into(), TIMEOUT).await;
+        let answer = self.upstream.call_urgently(operation, body.to_string().into(), TIMEOUT).await;
         let answer = answer.map_err(|error| LeaseError(ApiError::from(error).to_string()))?;
         match answer.is_success() {
             true => serde_json::from_slice(&answer.body)
@@ -92,7 +92,7 @@ impl TableLease {
             self.denied.set(1);
         }
         if self.refusal.lock().replace(refusal.code) != Some(refusal.code) {
-            warn!(table = self.table, %refusal, "the store refuses a call for the lease");
+            warn!(table = self.table, %refusal, "the upstream refuses a call for the lease");
         }
         LeaseError(refusal.to_string())
     }

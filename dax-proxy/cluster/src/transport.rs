@@ -20,7 +20,7 @@ use super::peer::Peer;
 /// How long a connection to a peer may take. A pod that is gone does not answer at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// An answer to a forwarded write is as long as one of the store.
+/// An answer to a forwarded write is as long as one of the upstream.
 const ANSWER_BYTES_MAX: usize = 17 * 1024 * 1024;
 
 /// Why a call has no answer.

@@ -24,7 +24,7 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(6);
 const ROLE_PAUSE: Duration = Duration::from_millis(50);
 /// A forwarded write is given up after so many rounds of the election without a session with its primary.
 const UNSEEN_MAX: u32 = 4;
-/// How long the primary may take to answer a forwarded write: longer than it waits for the store and settles.
+/// How long the primary may take to answer a forwarded write: longer than it waits for the upstream and settles.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(28);
 /// A node that was heard of, and has not said goodbye, counts as running for so long even if its name no longer resolves. If
 /// one has died and the API server has been away since, writes wait for it that long.
@@ -131,7 +131,7 @@ impl Cluster {
         doubt.changes.iter().for_each(|change| self.caches.doubt(change, now));
     }
 
-    /// Waits until a write that the store has acknowledged is settled.
+    /// Waits until a write that the upstream has acknowledged is settled.
     ///
     /// `tenure` was in force when the caches of this node changed, so that its replicas were sent the change. `false`: this
     /// node cannot know whether the write is settled, and must not acknowledge it.
@@ -156,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// Whether changes that the store acknowledged before `since` are settled: by the primary, which may be this node, or
+    /// Whether changes that the upstream acknowledged before `since` are settled: by the primary, which may be this node, or
     /// because no node is the primary and all have carried them out.
     async fn settle_with_peers(&self, changes: &[CacheChange], since: Instant) -> bool {
         match self.settle_here(changes).await {

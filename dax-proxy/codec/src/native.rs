@@ -1,7 +1,7 @@
 //! The native DAX protocol as pure functions on bytes, without sockets and clocks.
 //!
 //! A read becomes the same [`crate::read::ReadRequest`] as one in JSON, and is answered from the caches' stored bytes. What the
-//! store must see is translated to DynamoDB JSON, and its answer is translated back.
+//! upstream must see is translated to DynamoDB JSON, and its answer is translated back.
 //!
 //! ```text
 //! bytes ─ scan ─▶ Frame ─ request ─▶ Request ─┬─ as_read ───▶ ReadRequest ─▶ packed items, pages ─┬─ answer ─▶ bytes

@@ -40,7 +40,7 @@ pub struct TableItems<'r> {
     pub keys: Few<RawKey<'r>>,
     /// `None`: whole items.
     pub projection: Option<Arc<ProjectionExpression>>,
-    /// Only a batch in JSON can have such a part. The store answers it.
+    /// Only a batch in JSON can have such a part. The upstream answers it.
     pub is_consistent: bool,
 }
 
@@ -121,7 +121,7 @@ impl<'r> Target<'r> {
         Self::Items([TableItems { table, keys, projection, is_consistent: false }].into())
     }
 
-    /// Returns the target of a BatchGetItem; `None` if the store refuses that number of keys.
+    /// Returns the target of a BatchGetItem; `None` if the upstream refuses that number of keys.
     pub fn batch(parts: Few<TableItems<'r>>) -> Option<Self> {
         let keys = || parts.iter().map(|part| part.keys.len());
         let is_valid = keys().min() > Some(0) && keys().sum::<usize>() <= BATCH_KEYS_MAX;

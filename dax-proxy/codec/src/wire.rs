@@ -1,6 +1,6 @@
 //! Reads and changes the JSON bodies of requests and answers, without understanding more of them than needed.
 //!
-//! The proxy may stand in front of any DynamoDB endpoint, so members that it does not know must reach the store
+//! The proxy may stand in front of any DynamoDB endpoint, so members that it does not know must reach the upstream
 //! unchanged. It cuts bodies into their top-level members, reads or replaces the few that matter, and copies the rest
 //! byte for byte.
 

@@ -1,4 +1,4 @@
-//! The events that the store cannot record: reads from the caches, and the cache's own refusals.
+//! The events that the upstream cannot record: reads from the caches, and the cache's own refusals.
 
 use bytes::Bytes;
 use http::HeaderValue;

@@ -1,4 +1,4 @@
-//! Long-polls the store for its snapshot.
+//! Long-polls the upstream for its snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::{Policies, State, View};
 const POLL_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// How soon the cache notices that a store was upgraded.
+/// How soon the cache notices that an upstream was upgraded.
 const ABSENT_INTERVAL: Duration = Duration::from_secs(3);
 const AMAZON_DOMAINS: [&str; 3] = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"];
 
@@ -42,7 +42,7 @@ pub(crate) fn may_have_snapshot(endpoint: &Uri, key: &AccessKey) -> bool {
 
 /// Whether a refused poll shows an upstream without snapshots. `has_policies` is `None` before the first snapshot.
 ///
-/// A store can go back to a release without the route only while it has no policies. After that, a 404 comes from a proxy.
+/// An upstream can go back to a release without the route only while it has no policies. After that, a 404 comes from a proxy.
 fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
     match has_policies {
         Some(has_policies) => status == StatusCode::NOT_FOUND && !has_policies,
@@ -53,10 +53,10 @@ fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
 fn advice(error: &FeedError) -> Option<&'static str> {
     match error {
         FeedError::Refused(StatusCode::UPGRADE_REQUIRED) => {
-            Some("the store requires TLS: give --upstream an https:// URL")
+            Some("the upstream requires TLS: give --upstream an https:// URL")
         }
         FeedError::Refused(StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN) => {
-            Some("the store refuses the cache's own key: check the store's credentials file")
+            Some("the upstream refuses the cache's own key: check the upstream's credentials file")
         }
         _ => None,
     }
@@ -68,25 +68,25 @@ async fn fetch(
     random: &SharedRandom,
     known: Option<String>,
     sent: Instant,
-    store_has_secret: &mut bool,
+    upstream_has_secret: &mut bool,
 ) -> Result<Vec<u8>, FeedError> {
     let poll = Poll { nonce: random.next_u128().to_be_bytes(), known };
     let body = serde_json::to_vec(&poll).map_err(|_| FeedError::NoAnswer)?;
     let sealed = upstream.poll(SNAPSHOT_PATH, body.into(), sent + POLL_TIMEOUT).await?.into_body();
     let key = upstream.key.current().ok_or(FeedError::NoAnswer)?;
     let json = poll.open(Some(&key.access_key.secret), &sealed);
-    *store_has_secret |= json.is_some();
+    *upstream_has_secret |= json.is_some();
     // `storage-node dev` knows no secret. Anybody can forge its answers, so they never replace an authenticated one.
-    let json = json.or_else(|| poll.open(None, &sealed).filter(|_| !*store_has_secret));
+    let json = json.or_else(|| poll.open(None, &sealed).filter(|_| !*upstream_has_secret));
     json.ok_or(FeedError::Refused(StatusCode::OK))
 }
 
-/// For a sidecar whose upstream is the store itself, which has no feed. Polls only while the feed is refused.
-pub(crate) async fn wait_until_store_encrypts(upstream: &Upstream, random: &SharedRandom) {
-    let (mut known, mut store_has_secret) = (None, false);
+/// For a sidecar whose upstream is the upstream itself, which has no feed. Polls only while the feed is refused.
+pub(crate) async fn wait_until_upstream_encrypts(upstream: &Upstream, random: &SharedRandom) {
+    let (mut known, mut upstream_has_secret) = (None, false);
     loop {
         upstream.refuses_feed.notified().await;
-        let json = fetch(upstream, random, known.clone(), Instant::now(), &mut store_has_secret);
+        let json = fetch(upstream, random, known.clone(), Instant::now(), &mut upstream_has_secret);
         let json = json.await.unwrap_or_default();
         match serde_json::from_slice::<Snapshot>(&json) {
             Ok(snapshot) if snapshot.is_encrypted => return,
@@ -98,10 +98,10 @@ pub(crate) async fn wait_until_store_encrypts(upstream: &Upstream, random: &Shar
 
 impl SnapshotFollower {
     pub(crate) async fn run(self) {
-        let mut store_has_secret = false;
+        let mut upstream_has_secret = false;
         loop {
             let sent = Instant::now();
-            let interval = match self.poll(sent, &mut store_has_secret).await {
+            let interval = match self.poll(sent, &mut upstream_has_secret).await {
                 Ok(view) => {
                     self.policies.set_failing(false);
                     self.enforce(view, sent);
@@ -124,7 +124,10 @@ impl SnapshotFollower {
                 Err(error) => {
                     if !self.policies.set_failing(true) {
                         let advice = advice(&error);
-                        warn!(?error, advice, "cannot get identities and policies from the store");
+                        warn!(
+                            ?error,
+                            advice, "cannot get identities and policies from the upstream"
+                        );
                     }
                     RETRY_INTERVAL
                 }
@@ -136,11 +139,11 @@ impl SnapshotFollower {
     async fn poll(
         &self,
         sent: Instant,
-        store_has_secret: &mut bool,
+        upstream_has_secret: &mut bool,
     ) -> Result<Arc<View>, FeedError> {
         let known = self.policies.view();
         let digest = known.as_ref().map(|view| view.digest.clone());
-        let json = fetch(&self.upstream, &self.random, digest, sent, store_has_secret).await?;
+        let json = fetch(&self.upstream, &self.random, digest, sent, upstream_has_secret).await?;
         if json.is_empty() {
             return known.ok_or(FeedError::NoAnswer);
         }
@@ -159,7 +162,7 @@ impl SnapshotFollower {
         }
         self.policies.set(State::Enforced { view: Arc::clone(&view), confirmed });
         if before.is_none() {
-            info!("the cache enforces the store's policies");
+            info!("the cache enforces the upstream's policies");
         }
         for name in view.outdated_tables(before.as_deref()) {
             self.tables.forget(name);

@@ -26,7 +26,7 @@ pub(super) struct Subject {
     is_tls: bool,
     route: u8,
     operation: Operation,
-    /// The id that the store has confirmed for the table's name, since the snapshot arrived.
+    /// The id that the upstream has confirmed for the table's name, since the snapshot arrived.
     table: TableId,
     /// The position among the table's indexes.
     index: Option<usize>,

@@ -1,4 +1,4 @@
-//! What a cache node currently knows of the store's identities and policies.
+//! What a cache node currently knows of the upstream's identities and policies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,12 +14,11 @@ use tokio::time::{Instant, timeout};
 use super::grants::Grant;
 use super::{Access, Decider, View};
 
-/// The store answers the pending poll as soon as something changes, so a new key or table arrives well within this.
+/// The upstream answers the pending poll as soon as something changes, so a new key or table arrives well within this.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(1);
 /// Requests with unknown keys must not occupy all places for requests in flight.
 const WAITING_MAX: usize = 64;
-const POLLS_FAIL: &str =
-    "it cannot get identities and policies, because the store is away or refuses the cache's key";
+const POLLS_FAIL: &str = "it cannot get identities and policies, because the upstream is away or refuses the cache's key";
 
 #[derive(Clone)]
 pub(crate) enum State {
@@ -168,7 +167,7 @@ impl IssuedKeys for State {
                 view.keys.issued_key(id, token)
             }
             Self::Unknown | Self::Enforced { .. } => Err(SigV4Error::Unavailable(
-                "The cache cannot get current identities from the store.".into(),
+                "The cache cannot get current identities from the upstream.".into(),
             )),
         }
     }

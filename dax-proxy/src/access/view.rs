@@ -163,7 +163,7 @@ impl Decider {
     pub(super) fn new(view: Arc<View>, mut requester: Requester, now: SystemTime) -> Option<Self> {
         requester.refresh(&view.keys, now).ok()?;
         if requester.route == Route::Direct && !requester.identity.is_cache() {
-            // That is how the store would see the request.
+            // That is how the upstream would see the request.
             requester.route = Route::Forwarded;
         }
         Some(Self { view, requester, now })
@@ -173,7 +173,7 @@ impl Decider {
         all_permissions(operation, body, &mut |permission| self.allows(permission))
     }
 
-    /// Remembers a read that this decider has allowed, and whose table id the store has confirmed since the view arrived.
+    /// Remembers a read that this decider has allowed, and whose table id the upstream has confirmed since the view arrived.
     /// `requester` is the one that the decider was made for.
     pub(crate) fn remember(&self, requester: &Requester, access: Access<'_>) {
         let varies = |kinds: &[KeyKind]| self.may_depend_on(access.table, kinds);
@@ -286,7 +286,7 @@ impl Decider {
 
     fn allows(&self, permission: Permission<'_>) -> bool {
         let Some(rules) = self.view.open_table(permission.table) else { return false };
-        // The store takes an unverified caller for the owner of the cache's key, whom only the store can name.
+        // The upstream takes an unverified caller for the owner of the cache's key, whom only the upstream can name.
         let is_unclear =
             matches!(self.requester.identity, Identity::Unverified) && rules.own.policy.is_some();
         !is_unclear && self.check(permission).is_ok()
@@ -311,7 +311,7 @@ fn whole(items: Items<'_>) -> Facts<'_> {
     Facts { items, return_capacity: Some(ReturnConsumedCapacity::None), ..Facts::whole_table() }
 }
 
-/// Parses a read as the store does. The cache's own parsers could differ only about a duplicate member, so that yields `false`.
+/// Parses a read as the upstream does. The cache's own parsers could differ only about a duplicate member, so that yields `false`.
 fn all_permissions(
     operation: Operation,
     body: &[u8],

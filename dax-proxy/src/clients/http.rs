@@ -56,7 +56,7 @@ impl HttpService {
                 Box::pin(self.sidecars.answer(&self.clients, &parts, body)).await
             }
             (&Method::GET, "/") => {
-                // The store names the host that was asked. Sidecars read the Region from this answer.
+                // The upstream names the host that was asked. Sidecars read the Region from this answer.
                 let region = &self.clients.region;
                 let text = format!("healthy: dynamodb.{region}.amazonaws.com ");
                 front.text(StatusCode::OK, text)

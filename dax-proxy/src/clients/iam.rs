@@ -1,7 +1,7 @@
 //! Passes IAM and STS calls on, never with the rights of the cache's key.
 //!
 //! Only a call with an issued key is signed again, so that its policies see the client's connection. The others keep their
-//! signature: a key that is only in the cache's credentials file must not administer the store's identities.
+//! signature: a key that is only in the cache's credentials file must not administer the upstream's identities.
 
 use bytes::Bytes;
 use http::request::Parts;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::network::Link;
-use super::store::way;
+use super::upstream::way;
 use super::{Mistake, NAMES};
 
 #[derive(Default)]

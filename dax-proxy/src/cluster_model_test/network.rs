@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Mistake;
 use super::api_server::ApiServer;
-use super::store::way;
+use super::upstream::way;
 
 /// The calls that release 0.4 lacks.
 const NEW_CALLS: [&str; 6] =

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::network::{Link, Network, Process, Release};
-use super::store::{Store, StoreLink};
+use super::upstream::{ModelUpstream, UpstreamLink};
 use super::{Mistake, NAMES, NOBODY, TTL};
 use crate::access::{Auditor, Policies, State};
 use crate::attribute_lists::ListRegistry;
@@ -45,14 +45,14 @@ impl Node {
         name: &str,
         release: Release,
         network: &Arc<Network>,
-        store: &Arc<Store>,
+        upstream: &Arc<ModelUpstream>,
     ) -> Arc<Self> {
         let tasks = TaskOwner::new("node");
         let (lives, held) = (Arc::new(AtomicBool::new(true)), Arc::<DrivenStore>::default());
         let link =
             Link { network: Arc::clone(network), name: name.to_owned(), lives: Arc::clone(&lives) };
-        let store = StoreLink { store: Arc::clone(store), lives: Arc::clone(&lives) };
-        let upstream = Arc::new(Upstream::over(Arc::new(store), Arc::new(SystemWallClock)));
+        let upstream = UpstreamLink { upstream: Arc::clone(upstream), lives: Arc::clone(&lives) };
+        let upstream = Arc::new(Upstream::over(Arc::new(upstream), Arc::new(SystemWallClock)));
         let feed = Arc::new(Feed::new(0));
         let publisher =
             ChangePublisher::new(Arc::new(ReplicaSessions::default()), Arc::clone(&feed));

@@ -10,7 +10,7 @@ use stator_model::Operation;
 use tokio::time::{Instant, sleep};
 
 use super::network::{Cut, Fault};
-use super::store::{Version, item};
+use super::upstream::{Version, item};
 use super::{KEYS, Mistake, NAMES, World, play, version};
 
 const KEY: &str = KEYS[0];
@@ -74,7 +74,7 @@ fn what_was_there_before_a_lost_write_is_not_served_by_the_next_primary() {
 
 async fn a_write_is_lost_with_the_primary(world: &World) -> Result<bool, String> {
     let (primary, others) = world.all_hold_the_first().await?;
-    let last = || world.store.history(KEY, |held| held.last().and_then(|held| held.0));
+    let last = || world.upstream.history(KEY, |held| held.last().and_then(|held| held.0));
     let given_up = Instant::now() + Duration::from_secs(2);
     let kill = async {
         while last() != Some(2) && Instant::now() < given_up {
@@ -141,7 +141,7 @@ async fn a_replica_that_was_cut_off_takes_over(world: &World) -> Result<(), Stri
 fn what_a_transaction_has_written_is_held_by_all_again() {
     let held = SEEDS.map(|seed| play(seed, None, a_transaction_is_written).unwrap());
     let held = held.filter(|held| *held).count();
-    // Readers fetch what the store did not answer, and what a lost message did not bring.
+    // Readers fetch what the upstream did not answer, and what a lost message did not bring.
     assert!(held > 10, "{held}");
 }
 
@@ -255,7 +255,7 @@ fn without_the_lease_writes_are_slower_and_not_refused() {
             }
             Ok(refused)
         });
-        // Here the store leaves some requests unanswered.
+        // Here the upstream leaves some requests unanswered.
         let refused = refused.unwrap();
         assert!(refused < 6, "seed {seed}: {refused} of 30");
     }

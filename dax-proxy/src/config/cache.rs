@@ -19,7 +19,7 @@ pub struct CacheArgs {
     /// without a stream are cached as usual. Needs consistent fills.
     #[arg(long, env = "STATOR_COHERENT", value_parser = BoolishValueParser::new())]
     coherent: bool,
-    /// Endpoint of the store's streams. The default is the store's endpoint, with the prefix `streams.` for Amazon
+    /// Endpoint of the upstream's streams. The default is the upstream's endpoint, with the prefix `streams.` for Amazon
     /// DynamoDB.
     #[arg(long, env = "STATOR_STREAMS_UPSTREAM")]
     streams_upstream: Option<Uri>,
@@ -53,7 +53,7 @@ pub struct SizeArgs {
     /// Another --query-ttl-millis for single tables: TABLE=MILLIS, separated by commas.
     #[arg(long, env = "STATOR_TABLE_QUERY_TTL_MILLIS", value_delimiter = ',', value_parser = table_ttl)]
     table_query_ttl_millis: Vec<(String, u64)>,
-    /// Maximum number of requests that wait for the store; further ones get ThrottlingException. Hits do not count.
+    /// Maximum number of requests that wait for the upstream; further ones get ThrottlingException. Hits do not count.
     #[arg(long, env = "STATOR_REQUESTS_MAX", default_value_t = 1_024,
           value_parser = clap::value_parser!(u32).range(1..=65_536))]
     requests_max: u32,

@@ -26,10 +26,10 @@ pub struct ClusterArgs {
     advertise: Option<IpAddr>,
     /// Name of the lease that the nodes use to elect a primary: a Lease in the pod's namespace, or an item of --lease-table.
     /// Without both flags, the first peer is always the primary. While that peer is unreachable, the others read from the
-    /// store. They accept writes only if they can confirm that it is not running.
+    /// upstream. They accept writes only if they can confirm that it is not running.
     #[arg(long, env = "STATOR_LEASE")]
     lease: Option<String>,
-    /// Table of the store in which the nodes keep their lease, without Kubernetes. They create it if it is missing. Its item
+    /// Table of the upstream in which the nodes keep their lease, without Kubernetes. They create it if it is missing. Its item
     /// is called `cache`, unless --lease names another.
     #[arg(long, env = "STATOR_LEASE_TABLE", value_parser = table_name)]
     lease_table: Option<String>,

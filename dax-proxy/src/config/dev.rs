@@ -16,7 +16,7 @@ use crate::run::{AccessOptions, Options};
 /// The flags of `dax-proxy dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// Endpoint of the store, http or https. With several, separated by commas, the cache moves to the next when one fails.
+    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache moves to the next when one fails.
     #[arg(
         long,
         env = "STATOR_UPSTREAM",
@@ -45,7 +45,7 @@ pub struct DevArgs {
     /// Where the node keeps its identity. Without it, the node has a new one after each start.
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Region that requests to the store are signed for.
+    /// Region that requests to the upstream are signed for.
     #[arg(long, env = "STATOR_REGION", default_value = "us-east-1", value_parser = NonEmptyStringValueParser::new())]
     region: String,
     #[command(flatten)]
@@ -93,7 +93,7 @@ impl DevArgs {
             upstream,
             other_upstreams,
             upstream_ca_file: tls.upstream_ca_file,
-            // The store's own `dev` takes any key.
+            // The upstream's own `dev` takes any key.
             upstream_key: key.access_key().unwrap_or_else(|| AccessKey::new("dev", "dev")).into(),
             region: Some(region),
             account_id: "000000000000".to_owned(),

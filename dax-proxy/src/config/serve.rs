@@ -17,13 +17,13 @@ use crate::run::{AccessOptions, Options, UpstreamKey};
 /// The flags of `dax-proxy serve`.
 #[derive(Args, Debug)]
 pub struct ServeArgs {
-    /// Endpoint of the store, http or https. With several, separated by commas, the cache moves to the next when one fails.
+    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache moves to the next when one fails.
     #[arg(long, env = "STATOR_UPSTREAM", value_delimiter = ',', required = true)]
     upstream: Vec<Uri>,
-    /// Region of the store. Callers must sign for it.
+    /// Region of the upstream. Callers must sign for it.
     #[arg(long, env = "STATOR_REGION", default_value = "us-east-1", value_parser = NonEmptyStringValueParser::new())]
     region: String,
-    /// Account of the store, 12 digits; part of the ARNs that policies name.
+    /// Account of the upstream, 12 digits; part of the ARNs that policies name.
     #[arg(long, env = "STATOR_ACCOUNT_ID", default_value = "000000000000")]
     account_id: String,
     /// JSON file of the callers' credentials: {"credentials": [{"accessKeyId": "..", "secretAccessKey": "..", "principal": ".."}]}.

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use stator_dax_cache::{CacheKey, CachedItem, Observer, TableId};
 use stator_dax_cluster::{CacheChange, Cluster, ReplicaSessions, TableIdentity};
-use stator_dax_upstream::{Described, StoreAnswer, TableError, TablePeers};
+use stator_dax_upstream::{Described, TableError, TablePeers, UpstreamAnswer};
 use stator_model::{KeyAttribute, KeySchema, ScalarType};
 use tokio::time::Instant;
 
@@ -65,7 +65,7 @@ impl TablePeers for ChangePublisher {
             let cluster = self.cluster.get().and_then(Weak::upgrade)?;
             match cluster.identify(name).await? {
                 TableIdentity::Refused { status, body } => {
-                    let answer = StoreAnswer {
+                    let answer = UpstreamAnswer {
                         status: StatusCode::from_u16(status).ok()?,
                         body: body.into(),
                         request_id: None,

@@ -54,7 +54,7 @@ impl Proxy {
         }
     }
 
-    /// Whether the store decides an UpdateItem the same way with other `ReturnValues`.
+    /// Whether the upstream decides an UpdateItem the same way with other `ReturnValues`.
     pub(super) async fn may_ask_for_image(&self, sender: &Sender, table: &str) -> bool {
         if self.exempts(sender, &[table]) {
             return true;
@@ -83,7 +83,7 @@ impl Proxy {
             .and_then(|decider| decider.check_schema(operation, table).map(|()| decider.view));
         let view = decision
             .map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))?;
-        // If this node knows no such table, the request goes on, and the caller gets the store's own answer.
+        // If this node knows no such table, the request goes on, and the caller gets the upstream's own answer.
         let confirmed = Box::pin(self.tables.confirm(table, view.received)).await;
         if confirmed.is_none() && self.tables.id_of(table).is_some() {
             return Err(unconfirmed().into());
@@ -91,10 +91,10 @@ impl Proxy {
         Ok(())
     }
 
-    /// Returns the ids of the tables `names`, as the store has confirmed them since `view` arrived.
+    /// Returns the ids of the tables `names`, as the upstream has confirmed them since `view` arrived.
     ///
     /// # Errors
-    /// A table does not exist, or the store does not confirm its id.
+    /// A table does not exist, or the upstream does not confirm its id.
     pub(crate) async fn confirm_tables(
         &self,
         view: &View,

@@ -1,6 +1,6 @@
 //! BatchGetItem: looks each key up in the cache, and fetches all missing items in one call.
 //!
-//! Tables that are read strongly consistently are sent to the store as they came, and nothing of them is stored. If
+//! Tables that are read strongly consistently are sent to the upstream as they came, and nothing of them is stored. If
 //! another request is already fetching an item, this one waits for it, but only after its own fetch. So two batches
 //! never wait for each other.
 
@@ -11,7 +11,7 @@ use stator_dax_cache::{Age, CachedItem, FillStart, FillTicket};
 use stator_dax_codec::read::ReadRequest;
 use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, batch_parts, parse_read};
 use stator_dax_upstream::answer::{CacheOutcome, Failure, Refusal};
-use stator_dax_upstream::{Sender, StoreAnswer};
+use stator_dax_upstream::{Sender, UpstreamAnswer};
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ enum KeyState {
     Hit(CachedItem),
     /// Fetched by this request or another.
     Fetched(CachedItem),
-    /// The store did not process it.
+    /// The upstream did not process it.
     Unprocessed,
     /// This request fetches it.
     Leads(FillTicket<Failure>),
@@ -48,7 +48,7 @@ impl Proxy {
         asked: &ReadRequest<'_>,
     ) -> Result<Read, Refusal> {
         let request = BatchRequest::read(self, asked, &call.body).await?;
-        // The store may have taken longer to describe a table than the right to serve hits lasts.
+        // The upstream may have taken longer to describe a table than the right to serve hits lasts.
         let now = Instant::now();
         let mut request = match request {
             Some(request) if self.mode.may_hit(now) => request,
@@ -70,7 +70,7 @@ impl Proxy {
         }
     }
 
-    /// Finds a replica's items in the cache and the store. `None`: the request cannot be read.
+    /// Finds a replica's items in the cache and the upstream. `None`: the request cannot be read.
     pub(super) async fn batch_for_replica(
         &self,
         call: &Call,
@@ -103,7 +103,7 @@ impl Proxy {
         Ok(())
     }
 
-    /// Fetches everything that is missing, or waits for other requests that do. Returns the store's first answer, which
+    /// Fetches everything that is missing, or waits for other requests that do. Returns the upstream's first answer, which
     /// contains the strongly consistent tables.
     async fn fill(
         &self,
@@ -111,7 +111,7 @@ impl Proxy {
         request: &mut BatchRequest<'_>,
         now: Instant,
         memory: &Reservation,
-    ) -> Result<Option<StoreAnswer>, Refusal> {
+    ) -> Result<Option<UpstreamAnswer>, Refusal> {
         let mut first_answer = None;
         for round in 0..ROUNDS_MAX {
             self.start_fills(request, now);
@@ -169,7 +169,7 @@ impl Proxy {
         request: &mut BatchRequest<'_>,
         first: bool,
         memory: &Reservation,
-    ) -> Result<Option<StoreAnswer>, Refusal> {
+    ) -> Result<Option<UpstreamAnswer>, Refusal> {
         let Some(body) = request.upstream_body(self.strong_fills, first) else {
             return Ok(None);
         };
@@ -179,7 +179,7 @@ impl Proxy {
         let copied = Box::pin(self.fetch_from_primary(&fetch, || request.fill_for_primary(first)));
         let (answered, age) = match copied.await {
             Some(copied) => copied,
-            None => (self.fetch_from_store(&fetch, body.into()).await, Age::default()),
+            None => (self.fetch_from_upstream(&fetch, body.into()).await, Age::default()),
         };
         let answered = match answered {
             Ok(answered) if answered.is_success() => answered,
@@ -217,8 +217,8 @@ fn consistently(call: &Call) -> Result<Call, Refusal> {
     Ok(Call { body: body.into(), ..call.clone() })
 }
 
-/// Returns the items that fit into an answer. `fetched` is the store's first answer.
-fn found(request: BatchRequest<'_>, fetched: Option<StoreAnswer>) -> Found {
+/// Returns the items that fit into an answer. `fetched` is the upstream's first answer.
+fn found(request: BatchRequest<'_>, fetched: Option<UpstreamAnswer>) -> Found {
     let (outcome, mut spare_bytes) = (outcome(&request), ANSWER_BYTES_MAX);
     let part = |TablePart { table, keys, .. }| {
         let mut consumed = ReadCapacity::default();
@@ -239,7 +239,7 @@ fn found(request: BatchRequest<'_>, fetched: Option<StoreAnswer>) -> Found {
     Found { outcome, content: Content::Items(FoundItems { parts, fetched }) }
 }
 
-/// Gives the store's items of one table to the keys that wait for them. If a key is neither in the answer nor
+/// Gives the upstream's items of one table to the keys that wait for them. If a key is neither in the answer nor
 /// unprocessed, it has no item. Without `stored_with`, nothing is stored.
 fn distribute(
     part: &mut TablePart<'_>,

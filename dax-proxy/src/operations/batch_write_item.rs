@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use stator_dax_cache::{CacheKey, CachedItem, WriteOutcome, WriteTicket, item_key};
 use stator_dax_codec::wire::{Members, ObjectWriter, array, item_json, parse_item};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
+use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer};
 use stator_model::operations::BatchWriteItemRequest;
 use stator_model::{ApiError, KeySchema, PrimaryKey};
 use tokio::time::Instant;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::write::outcome_of_silence;
 use super::{Call, Proxy};
 
-/// The store refuses more than 25 requests. This only bounds the work of the proxy.
+/// The upstream refuses more than 25 requests. This only bounds the work of the proxy.
 const REQUESTS_MAX: usize = 1_000;
 
 struct BatchWrite {
@@ -36,7 +36,7 @@ impl Proxy {
         let mut asked = Vec::new();
         for (table_name, requests) in by_table.iter() {
             let Some(table) = self.table(table_name, now).await? else {
-                // One missing table fails the whole call, whatever else is wrong with it. The store says so.
+                // One missing table fails the whole call, whatever else is wrong with it. The upstream says so.
                 return self.write_unknown_table(call).await;
             };
             asked.push((table_name, requests, table));
@@ -50,7 +50,7 @@ impl Proxy {
             for request in requests_of(requests)? {
                 let ReadWrite { primary_key, image, json } =
                     write_of(&table.key_schema, request)
-                        .map_err(|refusal| in_the_stores_words(&call.body, refusal))?;
+                        .map_err(|refusal| in_the_upstreams_words(&call.body, refusal))?;
                 let key = item_key(table.handle.id(), &primary_key);
                 sent.push(json);
                 writes.push(BatchWrite { table: Arc::clone(&table), key, image });
@@ -117,7 +117,7 @@ impl Proxy {
             }
             Err(failure) => failure,
         };
-        // The store validates a batch before it writes any of it. But "refused" is believed only of single writes:
+        // The upstream validates a batch before it writes any of it. But "refused" is believed only of single writes:
         // a batch that was throttled half-way may look the same.
         let outcome = match &failure {
             _ if failure.refuses_sender() => WriteOutcome::NotExecuted,
@@ -139,7 +139,7 @@ struct Fenced {
 }
 
 impl Fenced {
-    /// `unprocessed` has the keys that the store has not written; `None`: that part of the answer could not be read.
+    /// `unprocessed` has the keys that the upstream has not written; `None`: that part of the answer could not be read.
     fn finish(self, unprocessed: Option<&[CacheKey]>, now: Instant) {
         let outcome = match unprocessed {
             None => WriteOutcome::Unknown,
@@ -166,9 +166,9 @@ struct ReadWrite {
     json: Vec<u8>,
 }
 
-/// What the store would say about the whole request, of which the proxy has refused one write: the store checks in an
+/// What the upstream would say about the whole request, of which the proxy has refused one write: the upstream checks in an
 /// order of its own. If only the table's key shows the error, this is `refusal`.
-fn in_the_stores_words(body: &[u8], refusal: Refusal) -> Refusal {
+fn in_the_upstreams_words(body: &[u8], refusal: Refusal) -> Refusal {
     match BatchWriteItemRequest::parse(body) {
         Err(error) => error.into(),
         Ok(_) => refusal,
@@ -202,7 +202,7 @@ fn write_of(schema: &KeySchema, request: &RawValue) -> Result<ReadWrite, Refusal
 
 /// The keys in `UnprocessedItems`; `None` if they cannot be read.
 fn unprocessed_keys(
-    answered: &StoreAnswer,
+    answered: &UpstreamAnswer,
     tables: &BTreeMap<String, Arc<Table>>,
 ) -> Option<Vec<CacheKey>> {
     let members = Members::parse(&answered.body).ok()?;

@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use super::Proxy;
 
-/// What the store's refusal says about an item. The default says only that it has failed some condition.
+/// What the upstream's refusal says about an item. The default says only that it has failed some condition.
 #[derive(Default)]
 pub(super) struct FailedCondition {
     /// `None` for legacy parameters and for PartiQL.
     condition: Option<ConditionExpression>,
-    /// The item, if the store has returned it.
+    /// The item, if the upstream has returned it.
     item: Option<Item>,
 }
 
@@ -43,7 +43,7 @@ impl FailedCondition {
         Self { condition: text.and_then(|text| parse(text, names, values)), item }
     }
 
-    /// Whether the store would have answered the same for the cached item.
+    /// Whether the upstream would have answered the same for the cached item.
     fn is_explained_by(&self, held: &CachedItem) -> bool {
         let Ok(held) = held.item_json().map(|json| parse_item_bytes(&json)).transpose() else {
             return false;

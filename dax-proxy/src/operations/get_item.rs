@@ -8,7 +8,7 @@ use stator_dax_cluster::Fill;
 use stator_dax_codec::read::ReadRequest;
 use stator_dax_codec::wire::{Members, ObjectWriter, ReadCapacity, item_json};
 use stator_dax_upstream::answer::{CacheOutcome, Failure, Refusal};
-use stator_dax_upstream::{StoreAnswer, Table};
+use stator_dax_upstream::{Table, UpstreamAnswer};
 use stator_model::{Operation, PrimaryKey};
 use tokio::time::Instant;
 
@@ -36,7 +36,7 @@ impl Proxy {
         let Some(entry) = self.entry_of(request).await? else {
             return Ok(Read::Passed(self.pass(call).await));
         };
-        // The store may have taken longer to describe the table than the right to serve hits lasts.
+        // The upstream may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
         if !self.mode.may_hit(now) {
             let place = self.place(call, Need::Fill).await?;
@@ -55,7 +55,7 @@ impl Proxy {
         place.end_with_result(self.fetched(entry, result, CacheOutcome::Miss)).map(Read::Found)
     }
 
-    /// Finds a replica's item in the cache or the store. `None`: the request names no item.
+    /// Finds a replica's item in the cache or the upstream. `None`: the request names no item.
     pub(super) async fn get_item_for_replica(
         &self,
         call: &Call,
@@ -66,7 +66,7 @@ impl Proxy {
         Some(self.fetched(entry, result, CacheOutcome::Miss))
     }
 
-    /// `None`: only the store can answer. It has no such table, or the request does not name one item of it.
+    /// `None`: only the upstream can answer. It has no such table, or the request does not name one item of it.
     async fn entry_of<'r>(
         &self,
         request: &'r ReadRequest<'_>,
@@ -111,7 +111,7 @@ impl Proxy {
         }
     }
 
-    /// Returns the fetched item, or the store's refusal.
+    /// Returns the fetched item, or the upstream's refusal.
     fn fetched(
         &self,
         entry: Entry<'_>,
@@ -124,7 +124,7 @@ impl Proxy {
         Ok(found(entry.table, result?, outcome))
     }
 
-    /// Reads the whole item from the primary or the store.
+    /// Reads the whole item from the primary or the upstream.
     async fn fetch_item(&self, entry: &Entry<'_>, call: &Call) -> (FillResult<Failure>, Age) {
         let key = item_json(&entry.primary_key.to_item(&entry.table.key_schema));
         let body = |is_strong| {
@@ -143,7 +143,7 @@ impl Proxy {
         let (answered, age) = match Box::pin(self.fetch_from_primary(&fetch, fill)).await {
             Some(copied) => copied,
             None => (
-                self.fetch_from_store(&fetch, body(self.strong_fills).into()).await,
+                self.fetch_from_upstream(&fetch, body(self.strong_fills).into()).await,
                 Age::default(),
             ),
         };
@@ -164,8 +164,8 @@ fn found(table: Arc<Table>, item: CachedItem, outcome: CacheOutcome) -> Found {
     Found { outcome, content: Content::Items(FoundItems { parts, fetched: None }) }
 }
 
-/// The item in a member of the store's answer. Without the member there is no item.
-fn item_of_answer(answered: &StoreAnswer, member: &str) -> FillResult<Failure> {
+/// The item in a member of the upstream's answer. Without the member there is no item.
+fn item_of_answer(answered: &UpstreamAnswer, member: &str) -> FillResult<Failure> {
     match Members::parse(&answered.body) {
         Ok(members) => Ok(match members.get(member) {
             Some(item) => CachedItem::from_item_json(item.as_bytes()),

@@ -125,7 +125,7 @@ pub(super) fn refusal(operation: Operation) -> ApiError {
         ErrorCode::ValidationException,
         format!(
             "{} is not supported by this version of the cache: it may write items that the \
-             cache cannot see; send it to the store's own endpoint",
+             cache cannot see; send it to the upstream's own endpoint",
             operation.as_str()
         ),
     )

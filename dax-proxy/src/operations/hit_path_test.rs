@@ -17,12 +17,12 @@ use super::*;
 use crate::access::State;
 use crate::mode::Mode;
 
-fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
+fn proxy(listener: &std::net::TcpListener) -> Arc<Proxy> {
     let tasks = TaskOwner::new("test");
     let options = UpstreamOptions {
-        // It accepts connections and never answers: a hit needs no store.
+        // It accepts connections and never answers: a hit needs no upstream.
         endpoints: Arc::new(Endpoints::new(
-            format!("http://{}", store.local_addr().unwrap()).parse().unwrap(),
+            format!("http://{}", listener.local_addr().unwrap()).parse().unwrap(),
             Vec::new(),
         )),
         key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
@@ -54,8 +54,8 @@ fn proxy(store: &std::net::TcpListener) -> Arc<Proxy> {
 async fn a_hit_asks_nobody_and_its_cost_is_shown() {
     const KEYS: usize = 10_000;
     const ROUNDS: usize = 5;
-    let store = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let proxy = proxy(&store);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = proxy(&listener);
     let attribute = KeyAttribute { name: "pk".to_owned(), scalar_type: ScalarType::S };
     let schema = KeySchema { partition_key: attribute, sort_key: None };
     let table = proxy.tables.know("orders", TableId::from_text("orders"), schema, Instant::now());

@@ -26,7 +26,7 @@ impl Proxy {
         request.table_names().into_iter().for_each(stator_kit::trace::record_table);
         let mut found = match self.hit(&call.sender, &request, Instant::now()) {
             Some(found) => found,
-            // Boxed, so that a hit does not copy the large future of a call to the store.
+            // Boxed, so that a hit does not copy the large future of a call to the upstream.
             None => match Box::pin(self.read(call, &request)).await? {
                 Read::Found(found) => found,
                 Read::Passed(answer) => return Ok(answer),
@@ -151,7 +151,7 @@ fn batch_body(
     Ok(json)
 }
 
-/// Returns the store's `ConsumedCapacity` of one table.
+/// Returns the upstream's `ConsumedCapacity` of one table.
 fn consumed_of(members: &Members<'_>, table_name: &str) -> Option<Vec<u8>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use stator_dax_cache::{CacheKey, WriteOutcome, WriteTicket, item_key};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
+use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer};
 use stator_model::{ErrorCode, PrimaryKey};
 use tokio::time::Instant;
 
@@ -32,7 +32,7 @@ impl Target {
     }
 }
 
-/// What the store has done with one part of a request.
+/// What the upstream has done with one part of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartOutcome {
     Executed,
@@ -124,7 +124,7 @@ impl From<PartOutcome> for WriteOutcome {
 }
 
 /// Returns the outcome of a request as a whole.
-fn outcome_of(answered: &StoreAnswer) -> PartOutcome {
+fn outcome_of(answered: &UpstreamAnswer) -> PartOutcome {
     let failed = [ErrorCode::ConditionalCheckFailedException, ErrorCode::DuplicateItemException];
     if answered.is_success() {
         PartOutcome::Executed

@@ -1,4 +1,4 @@
-//! Admits the requests that wait for the store (ADR 0066). A hit takes no place, so a store that hangs cannot stop hits.
+//! Admits the requests that wait for the upstream (ADR 0066). A hit takes no place, so an upstream that hangs cannot stop hits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use tokio::time::Instant;
 use super::handling::Handling;
 use super::{Call, Proxy};
 
-/// The longest wait for admission. It is the store's own deadline.
+/// The longest wait for admission. It is the upstream's own deadline.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Transactions whose items are read again at once, up to 100 items of 400 KB each.
 const REFRESHES_MAX: usize = 8;
 
-/// The places for each kind of work that waits for the store.
+/// The places for each kind of work that waits for the upstream.
 pub(crate) struct Limits {
     /// One for each request of this node's clients.
     requests: Admission,
@@ -48,7 +48,7 @@ impl Limits {
     }
 }
 
-/// Why a request needs the store. A request may hold a place for a write while it takes one to pass, so their lanes must differ.
+/// Why a request needs the upstream. A request may hold a place for a write while it takes one to pass, so their lanes must differ.
 #[derive(Clone, Copy, Hash)]
 pub(super) enum Need {
     Write,
@@ -56,11 +56,11 @@ pub(super) enum Need {
     Pass,
 }
 
-/// The right to wait for the store. Dropping it without [`StoreTicket::end`] means that the client has gone.
+/// The right to wait for the upstream. Dropping it without [`UpstreamPermit::end`] means that the client has gone.
 #[must_use]
-pub(crate) struct StoreTicket(Ticket);
+pub(crate) struct UpstreamPermit(Ticket);
 
-impl StoreTicket {
+impl UpstreamPermit {
     /// Frees the place, and returns the request's `answer`.
     pub(super) fn end_with(self, answer: Answer) -> Answer {
         self.end(outcome_of(&answer));
@@ -116,12 +116,12 @@ fn request_of(call: &Call, members: Option<&Members<'_>>, need: Need) -> Request
 }
 
 impl Proxy {
-    /// Waits for a place for a client's request that is about to wait for the store.
+    /// Waits for a place for a client's request that is about to wait for the upstream.
     ///
     /// # Errors
     /// `ThrottlingException`, at once if all places are taken.
     #[boxed]
-    pub(super) async fn place(&self, call: &Call, need: Need) -> Result<StoreTicket, ApiError> {
+    pub(super) async fn place(&self, call: &Call, need: Need) -> Result<UpstreamPermit, ApiError> {
         let request = request_of(call, Members::parse(&call.body).ok().as_ref(), need);
         self.admit(request).await
     }
@@ -132,13 +132,13 @@ impl Proxy {
         &self,
         call: &Call,
         members: Option<&Members<'_>>,
-    ) -> Result<StoreTicket, ApiError> {
+    ) -> Result<UpstreamPermit, ApiError> {
         self.admit(request_of(call, members, Need::Write)).await
     }
 
     /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.
     #[boxed]
-    pub(crate) async fn place_for_any(&self, kind: &str) -> Result<StoreTicket, ApiError> {
+    pub(crate) async fn place_for_any(&self, kind: &str) -> Result<UpstreamPermit, ApiError> {
         self.admit(Request { lane: id_of(kind), key: None, caller: 0, origin: None }).await
     }
 
@@ -147,7 +147,7 @@ impl Proxy {
         &self,
         operation: Operation,
         received: Instant,
-    ) -> Result<StoreTicket, ApiError> {
+    ) -> Result<UpstreamPermit, ApiError> {
         let place = self.place_for_any(operation.as_str()).await?;
         if Handling::of(operation).writes()
             && let Err(refusal) = self.check_not_delayed(received)
@@ -158,8 +158,8 @@ impl Proxy {
         Ok(place)
     }
 
-    async fn admit(&self, request: Request) -> Result<StoreTicket, ApiError> {
-        self.limits.requests.admit(request, WAIT_MAX).await.map(StoreTicket).map_err(|_| {
+    async fn admit(&self, request: Request) -> Result<UpstreamPermit, ApiError> {
+        self.limits.requests.admit(request, WAIT_MAX).await.map(UpstreamPermit).map_err(|_| {
             self.metrics.throttled.inc();
             throttled()
         })

@@ -24,7 +24,7 @@ pub(super) enum Source {
     Scan,
     /// One partition key of the table.
     Table(Partition),
-    /// An index whose key condition names the table's partition key. It is local, unless the store refuses a consistent read.
+    /// An index whose key condition names the table's partition key. It is local, unless the upstream refuses a consistent read.
     Index(Partition),
     /// A global index, or a key condition that the cache cannot read.
     GlobalIndex,
@@ -98,7 +98,7 @@ impl PageMode {
 
 /// Returns the value of the table's partition key to which a Query is limited.
 fn partition_of(body: &[u8], table: &Table) -> Option<Partition> {
-    // The store authorises the read. This only looks at it.
+    // The upstream authorises the read. This only looks at it.
     let request = Authorized::new(QueryRequest::parse(body).ok()?, |_| Ok(())).ok()?;
     let (query, attribute) = (request.validate().ok()?, &table.key_schema.partition_key);
     let value = query.key_condition.equal_to(&attribute.name);

@@ -112,7 +112,7 @@ impl Proxy {
         cluster.sessions.tenure(Instant::now())
     }
 
-    /// Answers a write that the store has acknowledged, once no node serves what was there before.
+    /// Answers a write that the upstream has acknowledged, once no node serves what was there before.
     pub(super) async fn settled(
         &self,
         tenure: Option<u64>,

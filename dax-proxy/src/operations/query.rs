@@ -9,7 +9,7 @@ use stator_dax_cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
 use stator_dax_codec::read::TablePage;
 use stator_dax_codec::wire::{Members, ReadCapacity};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
+use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer};
 use stator_model::{ErrorCode, Operation};
 use tokio::time::Instant;
 
@@ -67,14 +67,14 @@ impl Proxy {
         is_admitted: bool,
     ) -> Result<Read, Refusal> {
         let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.mode.may_hit(now));
-        // A fresh Query is read consistently even without the cache. The store authorises it as its caller's request.
+        // A fresh Query is read consistently even without the cache. The upstream authorises it as its caller's request.
         if queries(Instant::now()).is_none() && !self.settings.fresh_queries {
             return Ok(Read::Passed(self.pass(call).await));
         }
         let Some(table) = self.table(&asked.table, Instant::now()).await? else {
             return Ok(Read::Passed(self.pass(call).await));
         };
-        // The store may have taken longer to describe the table than the right to serve hits lasts.
+        // The upstream may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
         let (key, in_use) = (page_key(asked, &table), self.use_table(&table));
         let entry =
@@ -140,7 +140,7 @@ impl Proxy {
     }
 
     /// Sends the client's own request, which is eventually consistent unless `is_strong` is set.
-    async fn read_page(&self, miss: &Miss<'_>, is_strong: bool) -> Result<StoreAnswer, Failure> {
+    async fn read_page(&self, miss: &Miss<'_>, is_strong: bool) -> Result<UpstreamAnswer, Failure> {
         let Call { sender, operation, body, memory, .. } = miss.call;
         let body = match is_strong {
             true => {

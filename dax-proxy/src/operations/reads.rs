@@ -8,7 +8,7 @@ use stator_dax_cache::{CacheKey, CachedItem, QueryPage, item_key, write_item_key
 use stator_dax_codec::read::{Few, RawKey, ReadRequest, TableItems, Target};
 use stator_dax_codec::wire::ReadCapacity;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
-use stator_dax_upstream::{Sender, StoreAnswer, Table};
+use stator_dax_upstream::{Sender, Table, UpstreamAnswer};
 use stator_model::Operation;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -40,8 +40,8 @@ pub(crate) enum Content {
 pub(crate) struct FoundItems {
     /// One for each of [`ReadRequest::cached_parts`].
     pub(crate) parts: Few<FoundPart>,
-    /// The store's answer that has the strongly consistent parts.
-    pub(crate) fetched: Option<StoreAnswer>,
+    /// The upstream's answer that has the strongly consistent parts.
+    pub(crate) fetched: Option<UpstreamAnswer>,
 }
 
 pub(crate) struct FoundPart {
@@ -201,7 +201,7 @@ impl Proxy {
                 CacheKey::borrowed(table.handle.id(), |out| write_item_key(&key, out), look_up);
             items.push(Some(item?));
         }
-        // The store refuses a batch with duplicate keys.
+        // The upstream refuses a batch with duplicate keys.
         hashes.sort_unstable();
         hashes.is_sorted_by(|first, second| first < second).then_some(items)
     }

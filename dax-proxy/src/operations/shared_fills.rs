@@ -1,6 +1,6 @@
-//! A replica fills its misses from the primary, so that the cluster reads each item from the store only once (ADR 0072).
+//! A replica fills its misses from the primary, so that the cluster reads each item from the upstream only once (ADR 0072).
 //!
-//! The replica holds its fence as for a read of the store. While the primary may serve hits, its entries lack no acknowledged
+//! The replica holds its fence as for a read of the upstream. While the primary may serve hits, its entries lack no acknowledged
 //! write, and it sends every later write to the replica.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use stator_dax_cluster::{Fill, FillOfTable, Filled, Purpose};
 use stator_dax_codec::message::{decode, encode};
 use stator_dax_codec::wire::parse_read;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure};
-use stator_dax_upstream::{AnswerMemory, Sender, StoreAnswer, Table};
+use stator_dax_upstream::{AnswerMemory, Sender, Table, UpstreamAnswer};
 use stator_kit::memory::Reservation;
 use stator_model::Operation;
 use tokio::time::Instant;
@@ -29,23 +29,23 @@ pub(super) struct Fetch<'a> {
 }
 
 impl Proxy {
-    /// Asks the primary for the items that `request` describes. `None`: the caller must read them from the store.
+    /// Asks the primary for the items that `request` describes. `None`: the caller must read them from the upstream.
     pub(super) async fn fetch_from_primary(
         &self,
         fetch: &Fetch<'_>,
         request: impl FnOnce() -> Option<Fill>,
-    ) -> Option<(Result<StoreAnswer, Failure>, Age)> {
+    ) -> Option<(Result<UpstreamAnswer, Failure>, Age)> {
         let cluster = self.mode.cluster()?;
         let (source, asked) = (cluster.source_of_fills()?, Instant::now());
         let body = encode(&request()?).into();
         let forward = self.to_forward(Purpose::Fill, fetch.sender, fetch.operation, body).ok()?;
         let forwarded = cluster.fill(source, forward).await?;
         let Filled { status, body, age_millis, is_brief } = decode(&forwarded.body).ok()?;
-        // This node may reach the store although the primary does not.
+        // This node may reach the upstream although the primary does not.
         let status =
             StatusCode::from_u16(status).ok().filter(|status| !status.is_server_error())?;
         let answered = match AnswerMemory::Read(fetch.memory).intake().exactly(body.len()).await {
-            Ok(()) => Ok(StoreAnswer {
+            Ok(()) => Ok(UpstreamAnswer {
                 status,
                 body: body.into(),
                 request_id: forwarded.request_id,
@@ -57,19 +57,19 @@ impl Proxy {
         Some((answered, Age { elapsed, is_brief }))
     }
 
-    /// Reads whole items from the store.
-    pub(super) async fn fetch_from_store(
+    /// Reads whole items from the upstream.
+    pub(super) async fn fetch_from_upstream(
         &self,
         fetch: &Fetch<'_>,
         body: Bytes,
-    ) -> Result<StoreAnswer, Failure> {
+    ) -> Result<UpstreamAnswer, Failure> {
         self.metrics.fills.inc();
         let memory = AnswerMemory::Read(fetch.memory);
         let answered = self.upstream.call_within(fetch.sender, fetch.operation, body, memory);
         answered.await.map_err(Failure::Upstream)
     }
 
-    /// Answers a replica's [`Fill`], which the replica has authorised. `None`: the replica must read from the store.
+    /// Answers a replica's [`Fill`], which the replica has authorised. `None`: the replica must read from the upstream.
     pub(crate) async fn fill_for_replica(&self, call: Call) -> Option<Answer> {
         let _place = self.limits.replica_fills.try_acquire().ok()?;
         let (Fill { tables, body }, now) = (decode(&call.body).ok()?, Instant::now());

@@ -1,14 +1,14 @@
 //! PartiQL: all statements are passed on. The cache drops the items that they write.
 //!
 //! The proxy reads a statement only to learn what it writes. If it cannot, it passes the statement on all the same, because the
-//! store says what is wrong. If the store does not refuse it, the cache drops the table, or everything if that is unclear too.
+//! upstream says what is wrong. If the upstream does not refuse it, the cache drops the table, or everything if that is unclear too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
 use stator_dax_upstream::answer::{Answer, Refusal};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer};
+use stator_dax_upstream::{AnswerMemory, UpstreamAnswer};
 use stator_model::operations::{
     BatchExecuteStatementRequest, ExecuteStatementRequest, ExecuteTransactionRequest,
 };
@@ -92,8 +92,8 @@ pub(super) fn tables_of(call: &Call) -> Option<TablesWritten> {
     written(&statements(call).ok()?)
 }
 
-/// As [`tables_of`], without the statements of a batch that the store has refused in `answer`.
-pub(super) fn tables_executed(call: &Call, answer: &StoreAnswer) -> Option<TablesWritten> {
+/// As [`tables_of`], without the statements of a batch that the upstream has refused in `answer`.
+pub(super) fn tables_executed(call: &Call, answer: &UpstreamAnswer) -> Option<TablesWritten> {
     let mut outcomes = outcomes(answer).into_iter();
     let mut statements = statements(call).ok()?;
     statements.retain(|_| outcomes.next() != Some(PartOutcome::Refused));
@@ -101,7 +101,7 @@ pub(super) fn tables_executed(call: &Call, answer: &StoreAnswer) -> Option<Table
 }
 
 /// The outcome of each statement of a batch or of a cancelled transaction. Empty if the answer names none.
-pub(super) fn outcomes(answer: &StoreAnswer) -> Vec<PartOutcome> {
+pub(super) fn outcomes(answer: &UpstreamAnswer) -> Vec<PartOutcome> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
     struct Parts {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use stator_dax_cache::TableHandle;
 use stator_dax_cache::lifetimes::TtlAttribute;
 use stator_dax_codec::wire::ObjectWriter;
-use stator_dax_upstream::{Question, Sender, StoreAnswer, Table, TableUse, Upstream};
+use stator_dax_upstream::{Question, Sender, Table, TableUse, Upstream, UpstreamAnswer};
 use stator_kit::clock::SharedClock;
 use stator_model::{ErrorCode, Operation};
 
@@ -75,7 +75,7 @@ async fn ask(upstream: &Upstream, name: &str, table: &TableHandle, is_sidecar: b
 }
 
 /// `None` if the answer says nothing lasting, as after throttling.
-fn attribute_in(answer: &StoreAnswer, clock: SharedClock) -> Option<TtlAttribute> {
+fn attribute_in(answer: &UpstreamAnswer, clock: SharedClock) -> Option<TtlAttribute> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Described {
@@ -91,7 +91,7 @@ fn attribute_in(answer: &StoreAnswer, clock: SharedClock) -> Option<TtlAttribute
         return answer.is_error(ErrorCode::AccessDeniedException).then_some(TtlAttribute::Absent);
     }
     let described: Described = serde_json::from_slice(&answer.body).ok()?;
-    // The store may still delete items while the status is DISABLING.
+    // The upstream may still delete items while the status is DISABLING.
     let deletes = |found: &Description| found.time_to_live_status.as_deref() != Some("DISABLED");
     let name =
         described.time_to_live_description.filter(deletes).and_then(|found| found.attribute_name);

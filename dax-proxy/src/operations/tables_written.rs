@@ -71,7 +71,7 @@ pub(super) fn table_of_operation(operation: Operation, members: &Members<'_>) ->
 enum Named {
     Table(TableId),
     Nothing,
-    /// The store does not say.
+    /// The upstream does not say.
     Unknown,
 }
 
@@ -117,8 +117,8 @@ impl Proxy {
         Some(vec![Target { table_name, table, item: None, position: 0, only_checks: false }])
     }
 
-    /// Sends such a request, and drops its tables before the client is answered. If the store has surely refused it,
-    /// nothing is dropped. With `alters` a name may stand for another table afterwards, so the proxy asks the store for
+    /// Sends such a request, and drops its tables before the client is answered. If the upstream has surely refused it,
+    /// nothing is dropped. With `alters` a name may stand for another table afterwards, so the proxy asks the upstream for
     /// it again.
     pub(super) async fn pass_and_drop(
         self: &Arc<Self>,
@@ -161,7 +161,7 @@ impl Proxy {
                 TablesWritten::Any => None,
             };
             let refused = is_refused(&answered);
-            // If the store says that a table is missing, and one of several was missing before, this says nothing about
+            // If the upstream says that a table is missing, and one of several was missing before, this says nothing about
             // the others.
             let all_were_there = matches!(
                 (&before, names),
@@ -187,7 +187,7 @@ impl Proxy {
                     before.extend(after);
                     Dropped::Tables(before)
                 }
-                // Before, the store did not say which table it is. Now it does, and the request cannot have replaced
+                // Before, the upstream did not say which table it is. Now it does, and the request cannot have replaced
                 // it.
                 (Dropped::All, Dropped::Tables(after)) if names.is_some() && !alters => {
                     Dropped::Tables(after)

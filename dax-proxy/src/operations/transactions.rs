@@ -9,7 +9,7 @@ use std::sync::Arc;
 use stator_dax_cache::{WriteOutcome, WriteTicket, item_key};
 use stator_dax_codec::wire::{ObjectWriter, array, item_json};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table};
+use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer};
 use stator_kit::memory::Reservation;
 use stator_model::error::CancellationCode;
 use stator_model::operations::{
@@ -51,7 +51,7 @@ impl Proxy {
         let mut written = Vec::new();
         for item in &request.transact_items {
             let Some(table) = self.table(&item.table_name, now).await? else {
-                // One missing table fails the whole transaction. The store says so.
+                // One missing table fails the whole transaction. The upstream says so.
                 return self.write_unknown_table(call).await;
             };
             match written_key(&table.key_schema, item) {
@@ -61,11 +61,11 @@ impl Proxy {
                     table,
                     primary_key,
                 }),
-                // The store refuses the whole transaction, unless the table has been replaced meanwhile.
+                // The upstream refuses the whole transaction, unless the table has been replaced meanwhile.
                 Some(Err(_)) => return self.write_unknown_table(call).await,
             }
         }
-        // The proxy sends the items as it has read them. If a name comes twice, proxy and store must not differ about
+        // The proxy sends the items as it has read them. If a name comes twice, proxy and upstream must not differ about
         // which one counts.
         let body = request.to_json().into();
         let (proxy, operation) = (Arc::clone(self), call.operation);
@@ -92,8 +92,10 @@ impl Proxy {
                 fence.finish(outcome.clone(), now);
                 changes.extend(proxy.drop_successor(&item.table_name, &item.table));
             }
-            let again =
-                answered.as_ref().is_ok_and(StoreAnswer::is_success).then(|| request_of(&written));
+            let again = answered
+                .as_ref()
+                .is_ok_and(UpstreamAnswer::is_success)
+                .then(|| request_of(&written));
             // The tables must be in use until here: see `Table::may_store`.
             drop(written);
             match answered {
@@ -118,7 +120,11 @@ impl Proxy {
     }
 
     /// Checks the entries of the items whose conditions have cancelled the transaction.
-    async fn note_cancellation(&self, request: &TransactWriteItemsRequest, answered: &StoreAnswer) {
+    async fn note_cancellation(
+        &self,
+        request: &TransactWriteItemsRequest,
+        answered: &UpstreamAnswer,
+    ) {
         if answered.is_success() {
             return;
         }
@@ -191,7 +197,7 @@ fn key_of(schema: &KeySchema, item: &TransactWriteItem) -> Result<PrimaryKey, Ap
     }
 }
 
-fn outcome_of(answered: &StoreAnswer) -> WriteOutcome {
+fn outcome_of(answered: &UpstreamAnswer) -> WriteOutcome {
     if answered.is_success() {
         WriteOutcome::NoImage
     } else if answered.surely_not_executed() {

@@ -34,7 +34,7 @@ impl Proxy {
                 }
             }
             _ => {
-                // The primary does not send a request to the store that it cannot read.
+                // The primary does not send a request to the upstream that it cannot read.
                 let Some(items) = items_named(call) else {
                     return Vec::new();
                 };

@@ -1,4 +1,4 @@
-//! UpdateItem: asks the store for the new item, wherever the caller's answer can be derived from it.
+//! UpdateItem: asks the upstream for the new item, wherever the caller's answer can be derived from it.
 //!
 //! | the caller's ReturnValues | sent | answered | key |
 //! | --- | --- | --- | --- |
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use stator_dax_cache::{CachedItem, WriteOutcome};
 use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item};
-use stator_dax_upstream::StoreAnswer;
+use stator_dax_upstream::UpstreamAnswer;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
 use stator_front::Invocation;
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use super::updated_new::UpdatedNew;
 use super::write::{OnSuccess, Write, in_item_write};
 use super::{Call, Proxy};
 
-/// How to derive the caller's answer from the store's.
+/// How to derive the caller's answer from the upstream's.
 enum Derive {
     /// It is the same.
     AllNew,
@@ -87,13 +87,13 @@ fn derive(members: &Members<'_>) -> Option<Derive> {
         None | Some("NONE") => Some(Derive::Nothing),
         Some("ALL_NEW") => Some(Derive::AllNew),
         Some("UPDATED_NEW") => UpdatedNew::of(members).map(Derive::Updated),
-        // The new item does not show old values. The store refuses values that are not in the enum.
+        // The new item does not show old values. The upstream refuses values that are not in the enum.
         Some(_) => None,
     }
 }
 
-/// The new entry, and the caller's answer, made of the store's answer with ALL_NEW.
-fn with_image(answered: StoreAnswer, derive: &Derive) -> (WriteOutcome, Answer) {
+/// The new entry, and the caller's answer, made of the upstream's answer with ALL_NEW.
+fn with_image(answered: UpstreamAnswer, derive: &Derive) -> (WriteOutcome, Answer) {
     let unchanged =
         |answered| (WriteOutcome::NoImage, Answer::passed(answered, CacheOutcome::Bypass));
     let body = answered.body.clone();

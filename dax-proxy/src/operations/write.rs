@@ -8,7 +8,7 @@ use stator_dax_cache::{CachedItem, WriteOutcome, item_key};
 use stator_dax_cluster::CacheChange;
 use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item, plain_item};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal, throttled};
-use stator_dax_upstream::{AnswerMemory, StoreAnswer, Table, UpstreamError};
+use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer, UpstreamError};
 use stator_front::Invocation;
 use stator_kit::trace::Trace;
 use stator_model::{ApiError, ErrorCode, KeySchema, Operation, PrimaryKey};
@@ -19,7 +19,7 @@ use super::to_end::ToEnd;
 use super::{Call, Proxy};
 
 /// After an acknowledged write: the new entry of the key, and the caller's answer.
-pub(super) type OnSuccess = Box<dyn FnOnce(StoreAnswer) -> (WriteOutcome, Answer) + Send>;
+pub(super) type OnSuccess = Box<dyn FnOnce(UpstreamAnswer) -> (WriteOutcome, Answer) + Send>;
 
 /// A write of one key that is ready to be sent.
 pub(super) struct Write {
@@ -45,11 +45,11 @@ impl Proxy {
         };
         let puts = call.operation == Operation::PutItem;
         let member = if puts { "Item" } else { "Key" };
-        // The store would refuse items without a valid key, too, so they are not sent.
+        // The upstream would refuse items without a valid key, too, so they are not sent.
         let (json, primary_key) = normalised(members.required(member)?, puts, &table.key_schema)
             .map_err(in_item_write)?;
         // The proxy sends the item as it has read it. If a name comes twice, the entry must not differ from what the
-        // store has written.
+        // upstream has written.
         let body = members.with(&[(member, Some(&json))]).into();
         let write = Write {
             table_name: table_name.into_owned(),
@@ -147,8 +147,8 @@ impl Proxy {
         async move { Ok(started?.await) }
     }
 
-    /// A write to a table that the store does not describe. Most likely there is no such table, and the store says so.
-    /// A write that the store will refuse as invalid takes this way too.
+    /// A write to a table that the upstream does not describe. Most likely there is no such table, and the upstream says so.
+    /// A write that the upstream will refuse as invalid takes this way too.
     /// If the table was created just now, the caches must drop everything that was read meanwhile.
     pub(super) async fn write_unknown_table(
         self: &Arc<Self>,
@@ -178,7 +178,7 @@ impl Proxy {
     }
 }
 
-/// Returns an item or a `Key` as the store would return it, and its key.
+/// Returns an item or a `Key` as the upstream would return it, and its key.
 fn normalised(
     json: &str,
     is_item: bool,
@@ -195,23 +195,23 @@ fn normalised(
     Ok((item_json(&attributes), key))
 }
 
-fn failed_condition(request: &[u8], answered: &StoreAnswer) -> Option<FailedCondition> {
+fn failed_condition(request: &[u8], answered: &UpstreamAnswer) -> Option<FailedCondition> {
     answered.is_error(ErrorCode::ConditionalCheckFailedException).then(|| {
         let refusal = ApiError::from_json_body(answered.status.as_u16(), &answered.body);
         FailedCondition::of_write(request, refusal.item)
     })
 }
 
-/// Whether the store has surely not executed the write, by its answer or because nothing was sent.
-pub(super) fn is_refused(answered: &Result<StoreAnswer, UpstreamError>) -> bool {
+/// Whether the upstream has surely not executed the write, by its answer or because nothing was sent.
+pub(super) fn is_refused(answered: &Result<UpstreamAnswer, UpstreamError>) -> bool {
     match answered {
         Ok(answered) => answered.surely_not_executed(),
         Err(error) => matches!(error, UpstreamError::NotSent | UpstreamError::Busy),
     }
 }
 
-/// What the store's refusal says about the write.
-fn outcome_of_answer(answered: &StoreAnswer) -> WriteOutcome {
+/// What the upstream's refusal says about the write.
+fn outcome_of_answer(answered: &UpstreamAnswer) -> WriteOutcome {
     match answered.surely_not_executed() {
         true => WriteOutcome::NotExecuted,
         false => WriteOutcome::Unknown,

@@ -21,19 +21,19 @@ use crate::sidecar::{Feed, FeedReader};
 use crate::stream_invalidation::{StreamInvalidation, streams_endpoint};
 
 /// The endpoints behind the caches.
-pub(super) struct Stores {
-    pub(super) store: Arc<Upstream>,
+pub(super) struct Upstreams {
+    pub(super) upstream: Arc<Upstream>,
     /// Only in the coherent mode.
     streams: Option<Upstream>,
 }
 
-impl Stores {
+impl Upstreams {
     pub(super) fn new(
         options: &Options,
         region: &str,
         base: &mut Base,
     ) -> Result<Self, UpstreamStartError> {
-        let upstream = UpstreamOptions {
+        let shared = UpstreamOptions {
             endpoints: Arc::new(Endpoints::new(
                 options.upstream.clone(),
                 options.other_upstreams.clone(),
@@ -49,18 +49,18 @@ impl Stores {
                 let endpoint = streams.clone();
                 let endpoint = endpoint.unwrap_or_else(|| streams_endpoint(&options.upstream));
                 let endpoints = match endpoint == options.upstream {
-                    true => Arc::clone(&upstream.endpoints),
+                    true => Arc::clone(&shared.endpoints),
                     false => Arc::new(Endpoints::new(endpoint, Vec::new())),
                 };
-                let options = UpstreamOptions { endpoints, ..upstream.clone() };
+                let options = UpstreamOptions { endpoints, ..shared.clone() };
                 let registry = base.registry.sub_registry_with_prefix("streams");
                 Some(Upstream::new(options, Arc::clone(&base.clock), registry, &base.tasks)?)
             }
             None => None,
         };
         let clock = Arc::clone(&base.clock);
-        let store = Upstream::new(upstream, clock, &mut base.registry, &base.tasks)?;
-        Ok(Self { store: Arc::new(store), streams })
+        let upstream = Upstream::new(shared, clock, &mut base.registry, &base.tasks)?;
+        Ok(Self { upstream: Arc::new(upstream), streams })
     }
 }
 
@@ -75,12 +75,12 @@ pub(super) struct Caches {
     /// Only in a sidecar.
     feed_reader: Option<Arc<FeedReader>>,
     stream_invalidation: Option<Arc<StreamInvalidation>>,
-    store: Arc<Upstream>,
+    upstream: Arc<Upstream>,
 }
 
 impl Caches {
-    pub(super) fn new(options: &Options, stores: Stores, base: &mut Base) -> Self {
-        let Stores { store, streams } = stores;
+    pub(super) fn new(options: &Options, upstreams: Upstreams, base: &mut Base) -> Self {
+        let Upstreams { upstream, streams } = upstreams;
         #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
         let feed = Arc::new(Feed::new(base.random.next_u128() as u64));
         let publisher =
@@ -93,10 +93,10 @@ impl Caches {
             capacity_bytes: options.cache.size_bytes,
         }));
         let peers = Arc::clone(&publisher) as Arc<dyn TablePeers>;
-        let tables = Tables::with_peers(Some(peers), Arc::clone(&store), base.tasks.clone());
+        let tables = Tables::with_peers(Some(peers), Arc::clone(&upstream), base.tasks.clone());
         let feed_reader = options.sidecar.then(|| {
             Arc::new(FeedReader::new(
-                Arc::clone(&store),
+                Arc::clone(&upstream),
                 Arc::clone(&items),
                 Arc::clone(&tables),
                 Arc::clone(&base.metrics),
@@ -129,7 +129,7 @@ impl Caches {
             feed,
             feed_reader,
             stream_invalidation,
-            store,
+            upstream,
         }
     }
 
@@ -143,18 +143,18 @@ impl Caches {
         let is_polled = !options.sidecar
             && matches!(&options.upstream_key, UpstreamKey::Static(key) if may_have_snapshot(&options.upstream, key));
         if !is_polled {
-            if !options.sidecar && self.store.key.is_issued() {
+            if !options.sidecar && self.upstream.key.is_issued() {
                 tracing::warn!(
-                    "the cache's key is not an administrator's, so the cache refuses the store's users and roles"
+                    "the cache's key is not an administrator's, so the cache refuses the upstream's users and roles"
                 );
             }
             return Policies::new(State::Absent, Arc::clone(&base.clock));
         }
-        self.store.key.set_names_callers(true);
+        self.upstream.key.set_names_callers(true);
         let policies = Policies::new(State::Unknown, Arc::clone(&base.clock));
         let follower = SnapshotFollower {
             policies: Arc::clone(&policies),
-            upstream: Arc::clone(&self.store),
+            upstream: Arc::clone(&self.upstream),
             tables: Arc::clone(&self.tables),
             region: region.to_owned(),
             random: Arc::clone(&base.random),
@@ -190,7 +190,7 @@ impl Caches {
             (Some(_), Some(_)) => unreachable!("the command `sidecar` has no flag for peers"),
         };
         Arc::new(Proxy {
-            upstream: Arc::clone(&self.store),
+            upstream: Arc::clone(&self.upstream),
             tables: Arc::clone(&self.tables),
             items: Arc::clone(&self.items),
             queries: self.queries.clone(),

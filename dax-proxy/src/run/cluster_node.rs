@@ -94,10 +94,10 @@ impl ClusterNode {
         let electorate = match primary {
             PrimaryOptions::Fixed(name) => Electorate::Fixed(name),
             PrimaryOptions::Table { table, name } => {
-                let (store, random) =
+                let (upstream, random) =
                     (Arc::clone(&requests.proxy.upstream), Arc::clone(&base.random));
                 let denied = base.metrics.lease_table_denied.clone();
-                Electorate::Lease(Box::new(TableLease::new(store, table, name, random, denied)))
+                Electorate::Lease(Box::new(TableLease::new(upstream, table, name, random, denied)))
             }
             PrimaryOptions::Lease(store) => Electorate::Lease(store),
             #[cfg(feature = "kubernetes")]

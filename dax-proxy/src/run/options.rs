@@ -16,17 +16,17 @@ use crate::sidecar::Role;
 /// All settings of a proxy, in any of its modes.
 #[derive(Debug)]
 pub struct Options {
-    /// The store: an endpoint of DynamoDB, or the cache cluster behind a sidecar.
+    /// The upstream: an endpoint of DynamoDB, or the cache cluster behind a sidecar.
     pub upstream: Uri,
-    /// Other endpoints of the same store. The proxy moves to the next when one fails.
+    /// Other endpoints of the same upstream. The proxy moves to the next when one fails.
     pub other_upstreams: Vec<Uri>,
-    /// PEM of the authorities that an https store is verified against.
+    /// PEM of the authorities that an https upstream is verified against.
     pub upstream_ca_file: PathBuf,
-    /// Signs the requests to the store.
+    /// Signs the requests to the upstream.
     pub upstream_key: UpstreamKey,
-    /// Region of the store, which callers sign for. `None`: the proxy asks the store.
+    /// Region of the upstream, which callers sign for. `None`: the proxy asks the upstream.
     pub region: Option<String>,
-    /// Account of the store.
+    /// Account of the upstream.
     pub account_id: String,
     /// Whose requests the proxy serves.
     pub access: AccessOptions,
@@ -36,7 +36,7 @@ pub struct Options {
     pub tls: Option<TlsOptions>,
     /// The cache cluster that this node belongs to; `None`: it is alone.
     pub cluster: Option<ClusterOptions>,
-    /// Whether this is a sidecar: the store is a cache cluster, which says what changes.
+    /// Whether this is a sidecar: the upstream is a cache cluster, which says what changes.
     pub sidecar: bool,
     /// Where the proxy serves liveness, readiness and metrics.
     pub ops_listen: SocketAddr,
@@ -50,7 +50,7 @@ pub struct Options {
     pub audit: AuditOptions,
 }
 
-/// The source of the key that signs requests to the store.
+/// The source of the key that signs requests to the upstream.
 #[derive(Debug)]
 pub enum UpstreamKey {
     /// One access key for the life of the process.
@@ -73,7 +73,7 @@ impl From<AccessKey> for UpstreamKey {
 /// The coherent mode.
 #[derive(Clone, Debug)]
 pub struct CoherenceOptions {
-    /// Endpoint of the streams. `None`: the one that belongs to the store.
+    /// Endpoint of the streams. `None`: the one that belongs to the upstream.
     pub streams: Option<Uri>,
 }
 
@@ -94,7 +94,7 @@ pub struct TlsOptions {
 pub enum AccessOptions {
     /// Any caller's, unsigned ones included. Only for loopback.
     Anyone,
-    /// Those signed with a key of the credentials file, or one that the store has issued.
+    /// Those signed with a key of the credentials file, or one that the upstream has issued.
     Signed {
         /// The JSON file with the callers' keys. The proxy reads it again when it changes.
         credentials_file: PathBuf,
@@ -120,7 +120,7 @@ pub struct CacheOptions {
     pub fresh_queries: bool,
     /// Whether a missing item is read consistently.
     pub strong_fills: bool,
-    /// Requests that wait for the store; the proxy refuses more.
+    /// Requests that wait for the upstream; the proxy refuses more.
     pub requests_max: usize,
     /// The most connections to each port for clients.
     pub connections_max: usize,
@@ -149,7 +149,7 @@ pub struct ClusterOptions {
 pub enum PrimaryOptions {
     /// By the Lease of this name in the pod's namespace.
     Kubernetes(String),
-    /// By the item `name` in this table of the store.
+    /// By the item `name` in this table of the upstream.
     Table {
         /// The table, which the nodes create if it is missing.
         table: String,

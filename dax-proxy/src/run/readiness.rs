@@ -22,7 +22,7 @@ const LEASE_DENIED: &str = "it serves no hits, because its key may not use --lea
 /// What readiness depends on.
 pub(super) struct Dependencies {
     pub(super) policies: Arc<Policies>,
-    pub(super) store: Arc<Upstream>,
+    pub(super) upstream: Arc<Upstream>,
     pub(super) cluster: Option<Arc<Cluster>>,
     pub(super) credentials: Option<CredentialsStore>,
     pub(super) lease_table_denied: Gauge,
@@ -32,7 +32,7 @@ impl Dependencies {
     /// Makes the proxy ready when it can serve, and then shows its problems. Never returns.
     pub(super) async fn show(self, readiness: &Readiness) {
         self.policies.catch_up(|_| true).await;
-        self.store.wait_until_it_answers(readiness).await;
+        self.upstream.wait_until_it_answers(readiness).await;
         if let Some(cluster) = &self.cluster {
             wait_for_session(cluster, readiness).await;
         }

@@ -15,7 +15,7 @@ pub(crate) const FEED_PATH: &str = "/v1/follow";
 
 /// In an answer of the feed: the digest of the node's snapshot, if a policy may limit the sidecar.
 pub(crate) const SNAPSHOT_HEADER: HeaderName = HeaderName::from_static("x-stator-snapshot");
-/// In an answer of the feed, if the store encrypts at rest.
+/// In an answer of the feed, if the upstream encrypts at rest.
 pub(crate) const ENCRYPTED_HEADER: HeaderName = HeaderName::from_static("x-stator-encrypted");
 /// In an answer of the feed, if the node has fresh queries. The sidecar then has them, too.
 pub(crate) const FRESH_QUERIES_HEADER: HeaderName =

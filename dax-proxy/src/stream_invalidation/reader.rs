@@ -22,7 +22,7 @@ use super::{COVER_TIMEOUT, READ_EVERY, SILENCE_MAX, StreamError, StreamInvalidat
 
 /// Pause between two searches for new shards. The children of a shard that has ended are searched for at once.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// Time for a replica or an index of the store to learn of a change.
+/// Time for a replica or an index of the upstream to learn of a change.
 const SETTLES_AFTER: Duration = Duration::from_secs(1);
 /// Keys whose pages wait to be ended again. With more of them, all pages of the table are ended instead.
 const SETTLING_MAX: usize = 65_536;
@@ -90,7 +90,7 @@ impl StreamReader {
             }
             sleep(READ_EVERY).await;
         }
-        // If the store describes a stream but cannot find it, the proxy must not ask for it more often than for others.
+        // If the upstream describes a stream but cannot find it, the proxy must not ask for it more often than for others.
         sleep(READ_EVERY).await;
         self.end();
         info!(stream = self.arn, "stopped reading the stream");

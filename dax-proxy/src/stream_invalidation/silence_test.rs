@@ -1,4 +1,4 @@
-//! A stream that does not answer, or that the store cannot find. The test plays the store, and time stands still until
+//! A stream that does not answer, or that the upstream cannot find. The test plays the upstream, and time stands still until
 //! every task waits.
 
 use std::time::Duration;

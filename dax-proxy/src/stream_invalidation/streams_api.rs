@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use stator_dax_codec::wire::parse_item;
-use stator_dax_upstream::StoreAnswer;
+use stator_dax_upstream::UpstreamAnswer;
 use stator_model::ErrorCode;
 use stator_model::value::Item;
 
@@ -202,7 +202,7 @@ impl Records {
 }
 
 /// What an error of the streams API means to a reader.
-pub(super) fn error_of(answered: &StoreAnswer) -> StreamError {
+pub(super) fn error_of(answered: &UpstreamAnswer) -> StreamError {
     let is = |code| answered.is_error(code);
     if is(ErrorCode::ResourceNotFoundException) {
         StreamError::Gone

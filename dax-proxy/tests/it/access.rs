@@ -30,7 +30,7 @@ async fn a_wrong_signature_and_an_unknown_key_are_refused() {
         (AccessKey::new("APP", "wrong"), "us-east-1", "InvalidSignatureException"),
         (AccessKey::new("NOBODY", "app-secret"), "us-east-1", "UnrecognizedClientException"),
         (AccessKey::new("APP", "app-secret"), "eu-west-1", "InvalidSignatureException"),
-        // The proxy's own key is valid at the store, not at the proxy.
+        // The proxy's own key is valid at the upstream, not at the proxy.
         (AccessKey::new("PROXY", "proxy-secret"), "us-east-1", "UnrecognizedClientException"),
     ] {
         let signer = Signer::new(key, region, "dynamodb");

@@ -14,7 +14,7 @@ use stator_kit::task::TaskOwner;
 use tokio::time::Instant;
 
 use crate::client::{cache_options, certificate, eventually, item, key, start};
-use crate::fake_store::FakeStore;
+use crate::fake_upstream::FakeUpstream;
 
 const REGION: &str = "eu-central-1";
 
@@ -24,21 +24,21 @@ struct Client {
     _tasks: TaskOwner,
 }
 
-async fn endpoint(directory: &Path) -> FakeStore {
+async fn endpoint(directory: &Path) -> FakeUpstream {
     certificate(directory);
     let credentials = json!({"credentials": [
         {"accessKeyId": "PROXY", "secretAccessKey": "proxy-secret", "principal": "proxy"},
     ]});
     let credentials = CredentialsStore::from_json(credentials.to_string().as_bytes()).unwrap();
     let guard = (VerifierOptions::new(REGION, "dynamodb"), credentials);
-    FakeStore::start_guarded(directory, guard).await
+    FakeUpstream::start_guarded(directory, guard).await
 }
 
 impl Client {
     /// A proxy that signs with a secret for a Region, and a client for it.
-    async fn start(store: &FakeStore, directory: &Path, secret: &str, region: &str) -> Self {
+    async fn start(upstream: &FakeUpstream, directory: &Path, secret: &str, region: &str) -> Self {
         let options = Options {
-            upstream: store.url.parse().unwrap(),
+            upstream: upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
             upstream_ca_file: directory.join("ca.crt"),
             upstream_key: AccessKey::new("PROXY", secret).into(),
@@ -89,8 +89,8 @@ impl Client {
 #[tokio::test]
 async fn every_request_is_signed_as_amazon_wants_it() {
     let directory = tempfile::tempdir().unwrap();
-    let store = endpoint(directory.path()).await;
-    let proxy = Client::start(&store, directory.path(), "proxy-secret", REGION).await;
+    let upstream = endpoint(directory.path()).await;
+    let proxy = Client::start(&upstream, directory.path(), "proxy-secret", REGION).await;
     eventually("readiness", async || proxy.is_ready().await).await;
     let read = || json!({"TableName": "orders", "Key": key("a b/ü")});
     let put = json!({"TableName": "orders", "Item": item("a b/ü", "1")});
@@ -112,15 +112,15 @@ async fn every_request_is_signed_as_amazon_wants_it() {
     let batch = proxy.call("BatchGetItem", keys).await.2;
     assert_eq!(batch["Responses"]["orders"], json!([item("a b/ü", "2")]));
     assert_eq!(proxy.call("Scan", json!({"TableName": "orders"})).await.2["Count"], 1);
-    assert_eq!(store.refused(), 0);
+    assert_eq!(upstream.refused(), 0);
 }
 
 #[tokio::test]
 async fn a_proxy_with_another_secret_or_region_is_not_ready_and_passes_the_refusal_on() {
     let directory = tempfile::tempdir().unwrap();
-    let store = endpoint(directory.path()).await;
+    let upstream = endpoint(directory.path()).await;
     for (secret, region) in [("wrong", REGION), ("proxy-secret", "us-east-1")] {
-        let proxy = Client::start(&store, directory.path(), secret, region).await;
+        let proxy = Client::start(&upstream, directory.path(), secret, region).await;
         let (status, _, body) =
             proxy.call("GetItem", json!({"TableName": "orders", "Key": key("a")})).await;
         assert_eq!(status, 400);

@@ -11,7 +11,7 @@ use crate::client::{PREAMBLE, Proxy, key};
 async fn bodies_that_are_no_requests_are_answered_and_never_passed_on() {
     let proxy = Proxy::start().await;
     let signer = Signer::new(AccessKey::new("APP", "app-secret"), "us-east-1", "dynamodb");
-    let before = proxy.store.count("PutItem");
+    let before = proxy.upstream.count("PutItem");
     for (body, error) in [
         (String::new(), "SerializationException"),
         ("{".to_owned(), "SerializationException"),
@@ -37,12 +37,12 @@ async fn bodies_that_are_no_requests_are_answered_and_never_passed_on() {
     );
     let reply = proxy.send("DynamoDB_20120810.PutItem", deep, Some(&signer)).await;
     assert_eq!(reply.status.as_u16(), 400);
-    assert_eq!(proxy.store.count("PutItem"), before);
+    assert_eq!(proxy.upstream.count("PutItem"), before);
     assert_eq!(proxy.get("a").await.status.as_u16(), 200, "it goes on");
 }
 
 #[tokio::test]
-async fn a_wrong_read_is_the_stores_to_answer() {
+async fn a_wrong_read_is_the_upstreams_to_answer() {
     let proxy = Proxy::start().await;
     proxy.put("a", "1").await;
     let unused = json!({
@@ -50,7 +50,7 @@ async fn a_wrong_read_is_the_stores_to_answer() {
     });
     let reply = proxy.call("GetItem", unused).await;
     assert_eq!(reply.cache(), "bypass");
-    assert_eq!(proxy.store.count("GetItem"), 1);
+    assert_eq!(proxy.upstream.count("GetItem"), 1);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::client::{Proxy, item, key};
-use crate::fake_store::Behaviour;
+use crate::fake_upstream::Behaviour;
 
 fn batch(keys: &[&str]) -> Value {
     let keys: Vec<Value> = keys.iter().map(|pk| key(pk)).collect();
@@ -21,12 +21,12 @@ fn items_of(body: &Value) -> Vec<String> {
 async fn only_what_is_missing_goes_down_and_then_all_is_held() {
     let proxy = Proxy::start().await;
     proxy.put("a", "1").await;
-    proxy.store.put("orders", item("b", "2"));
+    proxy.upstream.put("orders", item("b", "2"));
     let first = proxy.call("BatchGetItem", batch(&["a", "b", "none"])).await;
     assert_eq!(first.cache(), "miss");
     assert_eq!(items_of(&first.body), [item("a", "1").to_string(), item("b", "2").to_string()]);
     assert_eq!(first.body["UnprocessedKeys"], json!({}));
-    let sent = proxy.store.last("BatchGetItem").body;
+    let sent = proxy.upstream.last("BatchGetItem").body;
     assert_eq!(
         sent["RequestItems"]["orders"],
         json!({
@@ -35,18 +35,19 @@ async fn only_what_is_missing_goes_down_and_then_all_is_held() {
     );
     let second = proxy.call("BatchGetItem", batch(&["a", "b", "none"])).await;
     assert_eq!((second.cache(), items_of(&second.body)), ("hit", items_of(&first.body)));
-    assert_eq!(proxy.store.count("BatchGetItem"), 1);
+    assert_eq!(proxy.upstream.count("BatchGetItem"), 1);
     assert_eq!(proxy.get("none").await.cache(), "hit");
 }
 
 #[tokio::test]
-async fn what_the_store_leaves_unprocessed_is_not_cached_and_told_to_the_caller_in_its_own_words() {
+async fn what_the_upstream_leaves_unprocessed_is_not_cached_and_told_to_the_caller_in_its_own_words()
+ {
     let proxy = Proxy::start().await;
     let answer = json!({
         "Responses": {"orders": [item("a", "1")]},
         "UnprocessedKeys": {"orders": {"Keys": [key("b")], "ConsistentRead": true}},
     });
-    proxy.store.next("BatchGetItem", Behaviour::Answer(200, answer));
+    proxy.upstream.next("BatchGetItem", Behaviour::Answer(200, answer));
     let mut request = batch(&["a", "b"]);
     request["RequestItems"]["orders"]["ProjectionExpression"] = json!("v");
     let reply = proxy.call("BatchGetItem", request).await;
@@ -64,8 +65,8 @@ async fn what_the_store_leaves_unprocessed_is_not_cached_and_told_to_the_caller_
 #[tokio::test]
 async fn a_strongly_consistent_part_passes_by_beside_a_cached_one() {
     let proxy = Proxy::start().await;
-    proxy.store.create_table("strong", "00000000-0000-4000-8000-000000000002");
-    proxy.store.put("strong", item("s", "1"));
+    proxy.upstream.create_table("strong", "00000000-0000-4000-8000-000000000002");
+    proxy.upstream.put("strong", item("s", "1"));
     proxy.put("a", "1").await;
     let mut request = batch(&["a"]);
     request["RequestItems"]["strong"] = json!({"Keys": [key("s")], "ConsistentRead": true});
@@ -79,12 +80,12 @@ async fn a_strongly_consistent_part_passes_by_beside_a_cached_one() {
 }
 
 #[tokio::test]
-async fn wrong_batches_are_the_stores_to_answer() {
+async fn wrong_batches_are_the_upstreams_to_answer() {
     let proxy = Proxy::start().await;
     for request in [batch(&["a", "a"]), batch(&[])] {
         let reply = proxy.call("BatchGetItem", request.clone()).await;
         assert_eq!(reply.cache(), "bypass");
-        assert_eq!(proxy.store.last("BatchGetItem").body, request);
+        assert_eq!(proxy.upstream.last("BatchGetItem").body, request);
     }
 }
 
@@ -104,7 +105,7 @@ async fn each_item_of_a_batch_write_is_cached_unless_it_is_unprocessed() {
 
     let put = json!({"PutRequest": {"Item": item("b", "2")}});
     let unprocessed = json!({"UnprocessedItems": {"orders": [put]}});
-    proxy.store.next("BatchWriteItem", Behaviour::Answer(200, unprocessed.clone()));
+    proxy.upstream.next("BatchWriteItem", Behaviour::Answer(200, unprocessed.clone()));
     let request = json!({"RequestItems": {"orders": [put]}});
     assert_eq!(proxy.call("BatchWriteItem", request).await.body, unprocessed);
     assert_eq!(proxy.get("b").await.cache(), "miss");
@@ -114,7 +115,7 @@ async fn each_item_of_a_batch_write_is_cached_unless_it_is_unprocessed() {
 async fn a_failed_batch_write_drops_its_keys() {
     let proxy = Proxy::start().await;
     proxy.put("a", "1").await;
-    proxy.store.next("BatchWriteItem", Behaviour::LoseReply);
+    proxy.upstream.next("BatchWriteItem", Behaviour::LoseReply);
     let put = json!({"PutRequest": {"Item": item("a", "2")}});
     let reply = proxy.call("BatchWriteItem", json!({"RequestItems": {"orders": [put]}})).await;
     assert_eq!(reply.status.as_u16(), 500);

@@ -23,7 +23,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::fake_store::FakeStore;
+use crate::fake_upstream::FakeUpstream;
 
 /// Starts a proxy on the machine's clock.
 pub(crate) async fn start(options: Options) -> Running {
@@ -32,10 +32,10 @@ pub(crate) async fn start(options: Options) -> Running {
     running.await.unwrap()
 }
 
-/// A proxy in front of a fake store.
+/// A proxy in front of a fake upstream.
 pub(crate) struct Proxy {
     pub(crate) running: Running,
-    pub(crate) store: FakeStore,
+    pub(crate) upstream: FakeUpstream,
     pub(crate) http: HttpClient,
     _tasks: TaskOwner,
     directory: TempDir,
@@ -86,14 +86,14 @@ impl Proxy {
 
     /// `serve`: signatures are verified, the identity is kept.
     pub(crate) async fn start_with(cache: CacheOptions) -> Self {
-        Self::start_before(FakeStore::start().await, cache).await
+        Self::start_before(FakeUpstream::start().await, cache).await
     }
 
-    pub(crate) async fn start_before(store: FakeStore, cache: CacheOptions) -> Self {
+    pub(crate) async fn start_before(upstream: FakeUpstream, cache: CacheOptions) -> Self {
         let directory = tempfile::tempdir().unwrap();
         certificate(directory.path());
         let options = Options {
-            upstream: store.url.parse().unwrap(),
+            upstream: upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
@@ -117,7 +117,7 @@ impl Proxy {
         let running = start(options).await;
         let tasks = TaskOwner::new("test client");
         let http = HttpClient::new(ClientOptions::default(), &tasks);
-        Self { running, store, http, _tasks: tasks, directory }
+        Self { running, upstream, http, _tasks: tasks, directory }
     }
 
     /// Directory with `ca.crt`, which has issued the certificate of the TLS port, beside `tls.crt` and `tls.key`.

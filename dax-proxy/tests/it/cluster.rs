@@ -14,7 +14,7 @@ use serde_json::json;
 use self::links::Mode;
 use self::nodes::{Election, Nodes};
 use crate::client::{item, key};
-use crate::fake_store::{Behaviour, Gate, until};
+use crate::fake_upstream::{Behaviour, Gate, until};
 
 #[tokio::test]
 async fn what_is_written_through_any_node_is_a_hit_on_every_node() {
@@ -70,7 +70,7 @@ async fn batches_transactions_statements_and_tables_reach_every_node() {
     let batch = json!({"RequestItems": {"orders": [{"PutRequest": {"Item": item("a", "2")}}]}});
     assert_eq!(cluster.try_call(2, "BatchWriteItem", batch).await.unwrap().status, 200);
     held("2").await;
-    // The fake store cannot execute transactions and statements, so the test writes the item itself.
+    // The fake upstream cannot execute transactions and statements, so the test writes the item itself.
     let update = "UPDATE \"orders\" SET v = '3' WHERE pk = 'a'";
     for (v, operation, body) in [
         (
@@ -81,8 +81,8 @@ async fn batches_transactions_statements_and_tables_reach_every_node() {
         ("4", "ExecuteStatement", json!({"Statement": update})),
         ("5", "UpdateTable", json!({"TableName": "orders", "ReplicaUpdates": []})),
     ] {
-        cluster.store.put("orders", item("a", v));
-        cluster.store.next(operation, Behaviour::Answer(200, json!({})));
+        cluster.upstream.put("orders", item("a", v));
+        cluster.upstream.next(operation, Behaviour::Answer(200, json!({})));
         let reply = cluster.try_call(1, operation, body).await.unwrap();
         assert_eq!(reply.status, 200, "{operation}: {reply:?}");
         held(v).await;
@@ -97,18 +97,18 @@ async fn a_write_in_flight_while_its_table_is_made_anew_reaches_every_node() {
     let (primary, replica) = (cluster.primary(), cluster.replica());
     cluster.put(primary, "a", "1").await;
     let gate = Gate::new();
-    cluster.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    cluster.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     let write = cluster.put(primary, "a", "2");
     let meanwhile = async {
         gate.reached().await;
         let orders = json!({"TableName": "orders"});
         cluster.try_call(replica, "DeleteTable", orders).await;
-        cluster.store.create_table("orders", "00000000-0000-4000-8000-000000000002");
+        cluster.upstream.create_table("orders", "00000000-0000-4000-8000-000000000002");
         for cache in ["miss", "hit"] {
             let read = cluster.get(replica, "a").await;
             assert_eq!((read.cache.as_str(), read.v()), (cache, None));
         }
-        cluster.store.put("orders", item("a", "2"));
+        cluster.upstream.put("orders", item("a", "2"));
         gate.open();
     };
     let (reply, ()) = tokio::join!(write, meanwhile);
@@ -181,7 +181,7 @@ async fn a_replica_is_promoted_when_the_primary_is_cut_off() {
 /// When the lease has run out there are no hits, but every request is answered.
 #[tokio::test]
 #[ignore = "cargo xtask test --extended"]
-async fn without_the_lease_every_node_serves_from_the_store() {
+async fn without_the_lease_every_node_serves_from_the_upstream() {
     let cluster = Nodes::start(3, Election::Lease).await;
     cluster.ready(&[0, 1, 2]).await;
     cluster.put(0, "a", "1").await;
@@ -210,13 +210,13 @@ async fn a_write_that_outlives_the_absence_of_a_primary_is_settled_with_the_next
     cluster.put(0, "a", "1").await;
     cluster.lose_the_lease().await;
     let gate = Gate::new();
-    cluster.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    cluster.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     let writing = cluster.put(0, "a", "2");
     let meanwhile = async {
         gate.reached().await;
-        // Every node now holds what the store holds. The test then changes the store directly, so that a node which is
+        // Every node now holds what the upstream holds. The test then changes the upstream directly, so that a node which is
         // not told of the write shows the old item.
-        cluster.store.put("orders", item("a", "1"));
+        cluster.upstream.put("orders", item("a", "1"));
         cluster.set_lease(true);
         cluster.ready(&[0, 1, 2]).await;
         for node in 0..3 {
@@ -225,7 +225,7 @@ async fn a_write_that_outlives_the_absence_of_a_primary_is_settled_with_the_next
             // While the write is in flight, its item is not stored.
             assert!(read.v() == Some("1") && (read.cache == "hit" || node == 0));
         }
-        cluster.store.put("orders", item("a", "2"));
+        cluster.upstream.put("orders", item("a", "2"));
         gate.open();
     };
     let (written, ()) = tokio::join!(writing, meanwhile);
@@ -301,7 +301,7 @@ async fn a_promoted_replica_is_warm_and_warms_the_others() {
             cluster.hit(node, pk, "1").await;
         }
     }
-    assert_eq!(cluster.store.count("GetItem"), 0);
+    assert_eq!(cluster.upstream.count("GetItem"), 0);
     cluster.put(cluster.primary(), "a", "2").await;
     cluster.set_links(old, Mode::Open);
     cluster.nodes[old].lease.set_reachable(true);

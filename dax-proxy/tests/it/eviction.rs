@@ -27,7 +27,7 @@ async fn a_batch_job_does_not_evict_the_hot_items_or_pages() {
     }
     let names: Vec<String> = (0..SIZE_BYTES * 3 / 2 / ITEM_BYTES).map(|n| n.to_string()).collect();
     for name in &names {
-        proxy.store.put("orders", item(name, &payload));
+        proxy.upstream.put("orders", item(name, &payload));
     }
     let keys: Vec<Value> = names.iter().map(|name| key(name)).collect();
     proxy.call("BatchGetItem", json!({"RequestItems": {"orders": {"Keys": keys}}})).await;

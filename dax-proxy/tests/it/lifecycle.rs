@@ -7,10 +7,10 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use crate::client::{Native, Proxy, cache_options, eventually, key};
-use crate::fake_store::{Behaviour, Gate, until};
+use crate::fake_upstream::{Behaviour, Gate, until};
 
 #[tokio::test]
-async fn it_is_ready_when_the_store_has_answered_and_counts_what_it_does() {
+async fn it_is_ready_when_the_upstream_has_answered_and_counts_what_it_does() {
     let proxy = Proxy::start().await;
     until("ready", || proxy.running.readiness.is_ready()).await;
     assert_eq!(proxy.ops("/readyz").await.0, 200);
@@ -66,7 +66,7 @@ async fn the_counters_are_what_clients_have_counted() {
     assert_eq!(proxy.call("GetItem", unknown).await.status, 400);
     count("errors", 1);
     let failed = json!({"__type": "com.amazonaws.dynamodb.v20120810#InternalServerError"});
-    proxy.store.next("PutItem", Behaviour::Answer(500, failed));
+    proxy.upstream.next("PutItem", Behaviour::Answer(500, failed));
     assert_eq!(proxy.put("a", "1").await.status, 500);
     count("faults", 1);
     let metric = async |name: &str| proxy.metric(&format!("stator_dax_{name} ")).await;
@@ -89,7 +89,7 @@ async fn more_than_it_takes_at_once_is_throttled_and_the_rest_goes_on() {
     })
     .await;
     let gate = Gate::new();
-    proxy.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     let held = proxy.put("a", "1");
     let more = async {
         gate.reached().await;
@@ -107,7 +107,7 @@ async fn more_than_it_takes_at_once_is_throttled_and_the_rest_goes_on() {
 async fn a_shutdown_lets_what_is_in_flight_end() {
     let proxy = Proxy::start().await;
     let gate = Gate::new();
-    proxy.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     let Proxy { running, .. } = &proxy;
     let address = running.address;
     let put = proxy.put("a", "1");
@@ -124,14 +124,14 @@ async fn a_shutdown_lets_what_is_in_flight_end() {
 }
 
 #[tokio::test]
-async fn hits_are_served_while_the_store_holds_up_all_other_requests() {
+async fn hits_are_served_while_the_upstream_holds_up_all_other_requests() {
     let options = stator_dax_proxy::run::CacheOptions { requests_max: 1, ..cache_options() };
     let proxy = Proxy::start_with(options).await;
     let batch = json!({"RequestItems": {"orders": {"Keys": [key("a")]}}});
     proxy.put("a", "1").await;
     proxy.call("Query", crate::client::query("a")).await;
     let gate = Gate::new();
-    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(gate.clone()));
     let meanwhile = async {
         gate.reached().await;
         assert_eq!(proxy.get("c").await.error(), "ThrottlingException");

@@ -1,6 +1,6 @@
-//! The whole proxy over real sockets, in front of a store that the test controls.
+//! The whole proxy over real sockets, in front of an upstream that the test controls.
 //!
-//! The store is a fake, because these tests need moments at which a real one does not stop: an answer to a read that is
+//! The upstream is a fake, because these tests need moments at which a real one does not stop: an answer to a read that is
 //! held on the wire while a write passes it, or an answer that is lost after the write was done. The workspace's
 //! `tests` run the proxy in front of a real store.
 
@@ -18,7 +18,7 @@ mod client;
 mod cluster;
 mod conditions;
 mod eviction;
-mod fake_store;
+mod fake_upstream;
 mod fresh_queries;
 mod items;
 mod lifecycle;

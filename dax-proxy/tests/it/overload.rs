@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::client::{Native, PREAMBLE, Proxy, cache_options, eventually, item, key};
-use crate::fake_store::{Behaviour, Gate};
+use crate::fake_upstream::{Behaviour, Gate};
 
 /// Requests in flight that the proxy takes.
 const TAKEN: usize = 16;
@@ -22,7 +22,7 @@ const CLIENTS: usize = 10 * TAKEN;
 const STRANGERS: usize = TAKEN;
 /// The requests that each client sends, however slow the machine is.
 const REQUESTS_MIN: usize = 3;
-/// How long the store takes for each request.
+/// How long the upstream takes for each request.
 const PACE: Duration = Duration::from_millis(20);
 /// Far longer than an answer or a refusal may take.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ struct Counts {
     strangers: AtomicUsize,
 }
 
-/// Each client asks for new items, so that every request that the proxy takes goes to the store.
+/// Each client asks for new items, so that every request that the proxy takes goes to the upstream.
 async fn ask(proxy: &Proxy, counts: &Counts, client: usize, end: Instant) {
     let mut number = 0;
     while Instant::now() < end || number < REQUESTS_MIN {
@@ -101,7 +101,7 @@ async fn writes_that_their_clients_have_left_take_their_places_with_them() {
     proxy.put("held", "1").await;
     let gate = Gate::new();
     for number in 0..TAKEN {
-        proxy.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+        proxy.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
         let name = number.to_string();
         let left = proxy.put(&name, "1");
         tokio::select! {
@@ -127,7 +127,7 @@ async fn writes_that_their_clients_have_left_take_their_places_with_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_times_what_it_takes_is_answered_or_refused_and_the_store_is_spared() {
+async fn ten_times_what_it_takes_is_answered_or_refused_and_the_upstream_is_spared() {
     let seconds = std::env::var("STATOR_OVERLOAD_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok())
@@ -139,7 +139,7 @@ async fn ten_times_what_it_takes_is_answered_or_refused_and_the_store_is_spared(
     .await;
     // The table is known, and one item is held.
     proxy.put("held", "1").await;
-    proxy.store.pace(PACE);
+    proxy.upstream.pace(PACE);
 
     let counts = Counts::default();
     let end = Instant::now() + Duration::from_secs(seconds);
@@ -153,15 +153,15 @@ async fn ten_times_what_it_takes_is_answered_or_refused_and_the_store_is_spared(
     assert!(served > 0 && refused > served, "{served} served, {refused} refused");
     assert!(count(&counts.native) > CLIENTS);
     assert!(count(&counts.strangers) > STRANGERS);
-    // One request to the store for each that the proxy takes, and those about tables and readiness.
-    let most = proxy.store.most_at_once();
-    assert!(most <= TAKEN + 2, "{most} requests at the store at once");
+    // One request to the upstream for each that the proxy takes, and those about tables and readiness.
+    let most = proxy.upstream.most_at_once();
+    assert!(most <= TAKEN + 2, "{most} requests at the upstream at once");
     let (_, metrics) = proxy.ops("/metrics").await;
     let throttled = format!("stator_dax_throttled_total {refused}");
     assert!(metrics.contains(&throttled), "{throttled} in {metrics}");
 
     // The proxy has recovered: nothing is in flight, and all places are free.
-    proxy.store.pace(Duration::ZERO);
+    proxy.upstream.pace(Duration::ZERO);
     assert!(metrics.contains("stator_dax_keys_in_flight 0"), "{metrics}");
     let replies = join_all((0..TAKEN).map(|_| proxy.get("held"))).await;
     for reply in replies {

@@ -11,7 +11,7 @@ async fn what_may_write_items_unseen_is_refused_and_not_sent() {
         let reply = proxy.call(operation, json!({})).await;
         assert_eq!((reply.status.as_u16(), reply.error()), (400, "ValidationException"));
         assert!(reply.body["message"].as_str().unwrap().contains(operation));
-        assert_eq!(proxy.store.count(operation), 0);
+        assert_eq!(proxy.upstream.count(operation), 0);
     }
 }
 
@@ -21,6 +21,6 @@ async fn what_changes_no_item_is_passed() {
     for operation in ["DescribeTable", "DescribeTimeToLive", "ListTables"] {
         let reply = proxy.call(operation, json!({"TableName": "orders"})).await;
         assert_eq!((reply.status.as_u16(), reply.cache()), (200, "bypass"));
-        assert_eq!(proxy.store.last(operation).body, json!({"TableName": "orders"}));
+        assert_eq!(proxy.upstream.last(operation).body, json!({"TableName": "orders"}));
     }
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use crate::fake_store::FakeStore;
+use crate::fake_upstream::FakeUpstream;
 
 fn program() -> Command {
     // Makes cargo rebuild this test in a moved clone, where the program has another path.
@@ -42,10 +42,10 @@ async fn address(child: &mut Child) -> String {
 
 #[tokio::test]
 async fn dev_serves_any_caller_and_ends_with_0_on_sigterm() {
-    let store = FakeStore::start().await;
+    let upstream = FakeUpstream::start().await;
     let mut child = program()
         .args(["dev", "--listen", "127.0.0.1:0", "--ops-listen", "127.0.0.1:0"])
-        .args(["--upstream", &store.url])
+        .args(["--upstream", &upstream.url])
         .spawn()
         .unwrap();
     let address = address(&mut child).await;

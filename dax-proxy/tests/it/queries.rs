@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::client::{Proxy, cache_options, item};
-use crate::fake_store::Behaviour;
+use crate::fake_upstream::Behaviour;
 
 #[tokio::test]
 async fn a_page_is_held_to_its_ttl_and_writes_do_not_touch_it() {
@@ -27,7 +27,7 @@ async fn a_page_is_held_to_its_ttl_and_writes_do_not_touch_it() {
 #[tokio::test]
 async fn a_page_does_not_fill_the_item_cache() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
+    proxy.upstream.put("orders", item("a", "1"));
     proxy.call("Scan", json!({"TableName": "orders"})).await;
     assert_eq!(proxy.get("a").await.cache(), "miss");
 }
@@ -39,7 +39,7 @@ async fn a_consistent_query_passes_by() {
     for _ in 0..2 {
         assert_eq!(proxy.call("Scan", strong.clone()).await.cache(), "bypass");
     }
-    assert_eq!(proxy.store.count("Scan"), 2);
+    assert_eq!(proxy.upstream.count("Scan"), 2);
     assert_eq!(proxy.call("Scan", json!({"TableName": "orders"})).await.cache(), "miss");
 }
 
@@ -53,7 +53,7 @@ async fn a_query_ttl_of_zero_switches_the_query_cache_off() {
     for _ in 0..2 {
         assert_eq!(proxy.call("Scan", json!({"TableName": "orders"})).await.cache(), "bypass");
     }
-    assert_eq!(proxy.store.count("Scan"), 2);
+    assert_eq!(proxy.upstream.count("Scan"), 2);
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn an_error_is_passed_on_and_not_held() {
         "__type": "com.amazonaws.dynamodb.v20120810#ProvisionedThroughputExceededException",
         "message": "slow down",
     });
-    proxy.store.next("Scan", Behaviour::Answer(400, throttled.clone()));
+    proxy.upstream.next("Scan", Behaviour::Answer(400, throttled.clone()));
     let first = proxy.call("Scan", json!({"TableName": "orders"})).await;
     assert_eq!((first.status.as_u16(), first.cache(), first.body), (400, "bypass", throttled));
     assert_eq!(proxy.call("Scan", json!({"TableName": "orders"})).await.cache(), "miss");

@@ -4,16 +4,16 @@
 use serde_json::json;
 
 use crate::client::{Proxy, item};
-use crate::fake_store::{Behaviour, Gate, until};
+use crate::fake_upstream::{Behaviour, Gate, until};
 
 #[tokio::test]
-async fn many_misses_of_one_key_are_one_read_of_the_store() {
+async fn many_misses_of_one_key_are_one_read_of_the_upstream() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
-    // The proxy knows the table after this, and asks the store only for the item.
+    proxy.upstream.put("orders", item("a", "1"));
+    // The proxy knows the table after this, and asks the upstream only for the item.
     proxy.get("other").await;
     let gate = Gate::new();
-    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(gate.clone()));
     let reads = futures::future::join_all((0..50).map(|_| proxy.get("a")));
     let opening = async {
         gate.reached().await;
@@ -23,15 +23,15 @@ async fn many_misses_of_one_key_are_one_read_of_the_store() {
     for read in reads {
         assert_eq!(read.body, json!({"Item": item("a", "1")}));
     }
-    assert_eq!(proxy.store.count("GetItem"), 2, "one for the other key, one for all fifty");
+    assert_eq!(proxy.upstream.count("GetItem"), 2, "one for the other key, one for all fifty");
 }
 
 #[tokio::test]
 async fn a_slow_fill_does_not_overwrite_a_newer_write() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "old"));
+    proxy.upstream.put("orders", item("a", "old"));
     let gate = Gate::new();
-    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(gate.clone()));
     let slow = proxy.get("a");
     let writing = async {
         gate.reached().await;
@@ -47,10 +47,10 @@ async fn a_slow_fill_does_not_overwrite_a_newer_write() {
 #[tokio::test]
 async fn a_reader_after_a_write_does_not_join_a_fill_from_before_it() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "old"));
+    proxy.upstream.put("orders", item("a", "old"));
     let (fill, write) = (Gate::new(), Gate::new());
-    proxy.store.next("GetItem", Behaviour::HoldReply(fill.clone()));
-    proxy.store.next("PutItem", Behaviour::LoseReply);
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(fill.clone()));
+    proxy.upstream.next("PutItem", Behaviour::LoseReply);
     let slow = proxy.get("a");
     let after = async {
         fill.reached().await;
@@ -72,7 +72,7 @@ async fn of_overlapping_writes_neither_is_cached() {
     let proxy = Proxy::start().await;
     proxy.put("a", "0").await;
     let gate = Gate::new();
-    proxy.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     let first = proxy.put("a", "1");
     let second = async {
         gate.reached().await;
@@ -82,7 +82,7 @@ async fn of_overlapping_writes_neither_is_cached() {
     };
     tokio::join!(first, second);
     let read = proxy.get("a").await;
-    // The store has committed the first write first, and answered it last. The item of that write would be old.
+    // The upstream has committed the first write first, and answered it last. The item of that write would be old.
     assert_eq!((read.cache(), read.body), ("miss", json!({"Item": item("a", "2")})));
 }
 
@@ -91,7 +91,7 @@ async fn a_write_whose_client_has_left_is_still_told_to_the_cache() {
     let proxy = Proxy::start().await;
     proxy.put("a", "1").await;
     let gate = Gate::new();
-    proxy.store.next("PutItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("PutItem", Behaviour::HoldReply(gate.clone()));
     tokio::select! {
         biased;
         _ = proxy.put("a", "2") => panic!("it is held"),
@@ -110,15 +110,15 @@ async fn a_write_whose_client_has_left_is_still_told_to_the_cache() {
 #[tokio::test]
 async fn a_reader_whose_leader_has_left_fetches_for_itself() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
+    proxy.upstream.put("orders", item("a", "1"));
     let gate = Gate::new();
-    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(gate.clone()));
     tokio::select! {
         biased;
         _ = proxy.get("a") => panic!("it is held"),
         () = gate.reached() => {}
     }
     assert_eq!(proxy.get("a").await.body, json!({"Item": item("a", "1")}));
-    until("two reads", || proxy.store.count("GetItem") == 2).await;
+    until("two reads", || proxy.upstream.count("GetItem") == 2).await;
     gate.open();
 }

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::client::{self, Proxy, cache_options, item, key, start};
 use crate::cluster::links::Mode;
 use crate::cluster::nodes::{Election, Nodes, Reply, reserved_address};
-use crate::fake_store::{Behaviour, FakeStore};
+use crate::fake_upstream::{Behaviour, FakeUpstream};
 
 /// How long a change may take to reach the sidecar. Entries do not expire in these tests.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -167,9 +167,9 @@ async fn what_is_written_through_any_node_is_seen_and_then_held() {
         cluster.try_call(2, "DeleteItem", delete).await.unwrap();
         sidecar.settles("a", None).await;
         // The cache learns no new item from a statement.
-        cluster.store.put("orders", item("a", "stated"));
+        cluster.upstream.put("orders", item("a", "stated"));
         let done = Behaviour::Answer(200, json!({"Items": []}));
-        cluster.store.next("ExecuteStatement", done);
+        cluster.upstream.next("ExecuteStatement", done);
         let update = json!({"Statement": "UPDATE \"orders\" SET v = 'stated' WHERE pk = 'a'"});
         cluster.try_call(0, "ExecuteStatement", update).await.unwrap();
         sidecar.settles("a", Some("stated")).await;
@@ -258,9 +258,9 @@ async fn who_hears_nothing_serves_no_hits_and_then_none_from_before() {
 }
 
 /// A cache node without a cluster.
-async fn lone_node(store: &FakeStore, listen: SocketAddr) -> Running {
+async fn lone_node(upstream: &FakeUpstream, listen: SocketAddr) -> Running {
     let options = Options {
-        upstream: store.url.parse().unwrap(),
+        upstream: upstream.url.parse().unwrap(),
         region: Some("us-east-1".to_owned()),
         access: AccessOptions::Anyone,
         listen,
@@ -273,8 +273,8 @@ async fn lone_node(store: &FakeStore, listen: SocketAddr) -> Running {
 
 #[tokio::test]
 async fn a_node_that_starts_anew_has_nothing_to_tell_of_before() {
-    let store = FakeStore::start().await;
-    let node = lone_node(&store, reserved_address()).await;
+    let upstream = FakeUpstream::start().await;
+    let node = lone_node(&upstream, reserved_address()).await;
     let address = node.address;
     let sidecar = Sidecar::start(format!("http://{address}")).await;
     sidecar.serves_hits(true).await;
@@ -284,8 +284,8 @@ async fn a_node_that_starts_anew_has_nothing_to_tell_of_before() {
     sidecar.serves_hits(false).await;
     assert_eq!(sidecar.get("a").await.status, 503);
     // Meanwhile somebody writes past the sidecar.
-    store.put("orders", item("a", "2"));
-    let _node = lone_node(&store, address).await;
+    upstream.put("orders", item("a", "2"));
+    let _node = lone_node(&upstream, address).await;
     sidecar.serves_hits(true).await;
     assert_eq!(sidecar.get("a").await.v(), Some("2"));
     sidecar.settles("a", Some("2")).await;
@@ -322,9 +322,9 @@ async fn what_another_key_has_signed_is_for_the_cluster_to_answer() {
 }
 
 /// Clients write through every node and through the sidecar, and read through the sidecar. In the end it holds what the
-/// store holds.
+/// upstream holds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_many_writes_it_holds_what_the_store_holds() {
+async fn after_many_writes_it_holds_what_the_upstream_holds() {
     const KEYS: usize = 6;
     const WRITES: usize = 150;
     let cluster = Arc::new(Nodes::start(3, Election::FirstPeer).await);
@@ -359,7 +359,7 @@ async fn after_many_writes_it_holds_what_the_store_holds() {
     }
     for number in 0..KEYS {
         let pk = pk(number);
-        let stored = cluster.store.item("orders", &pk).unwrap();
+        let stored = cluster.upstream.item("orders", &pk).unwrap();
         sidecar.settles(&pk, stored["v"]["S"].as_str()).await;
     }
 }

@@ -27,7 +27,7 @@ async fn a_write_whose_client_has_closed_its_connection_is_not_sent() {
     let before = connections().await;
     drop(connected(&proxy).await.delete_at_once("a"));
     eventually("the end of the connection", async || connections().await == before).await;
-    assert_eq!(proxy.store.item("orders", "a"), Some(item("a", "1")));
+    assert_eq!(proxy.upstream.item("orders", "a"), Some(item("a", "1")));
     assert!(succeeds(connected(&proxy).await.delete_at_once("a")).await);
-    assert_eq!(proxy.store.item("orders", "a"), None);
+    assert_eq!(proxy.upstream.item("orders", "a"), None);
 }

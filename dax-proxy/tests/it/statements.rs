@@ -3,25 +3,25 @@
 use serde_json::{Value, json};
 
 use crate::client::{Proxy, item};
-use crate::fake_store::{Behaviour, Gate};
+use crate::fake_upstream::{Behaviour, Gate};
 
-/// A proxy that has cached `a`. The store has a newer one.
+/// A proxy that has cached `a`. The upstream has a newer one.
 async fn with_old_entry() -> Proxy {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
+    proxy.upstream.put("orders", item("a", "1"));
     assert_eq!(proxy.get("a").await.cache(), "miss");
-    proxy.store.put("orders", item("a", "2"));
+    proxy.upstream.put("orders", item("a", "2"));
     assert_eq!(proxy.get("a").await.body, json!({"Item": item("a", "1")}));
     proxy
 }
 
 async fn call(proxy: &Proxy, operation: &'static str, body: Value) {
     let done = json!({"Items": []});
-    proxy.store.next(operation, Behaviour::Answer(200, done.clone()));
+    proxy.upstream.next(operation, Behaviour::Answer(200, done.clone()));
     let reply = proxy.call(operation, body.clone()).await;
     assert_eq!((reply.status.as_u16(), reply.cache()), (200, "bypass"));
     assert_eq!(reply.body, done);
-    assert_eq!(proxy.store.last(operation).body, body);
+    assert_eq!(proxy.upstream.last(operation).body, body);
 }
 
 #[tokio::test]
@@ -49,14 +49,14 @@ async fn a_statement_that_writes_drops_its_item_and_no_other() {
 #[tokio::test]
 async fn a_reader_after_a_statement_does_not_join_a_fill_from_before_it() {
     let proxy = Proxy::start().await;
-    proxy.store.put("orders", item("a", "1"));
+    proxy.upstream.put("orders", item("a", "1"));
     proxy.get("other").await;
     let gate = Gate::new();
-    proxy.store.next("GetItem", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("GetItem", Behaviour::HoldReply(gate.clone()));
     let slow = proxy.get("a");
     let after = async {
         gate.reached().await;
-        proxy.store.put("orders", item("a", "2"));
+        proxy.upstream.put("orders", item("a", "2"));
         let update = "UPDATE \"orders\" SET v = '2' WHERE pk = 'a'";
         call(&proxy, "ExecuteStatement", json!({"Statement": update})).await;
         let read = proxy.get("a").await;
@@ -79,7 +79,7 @@ async fn a_statement_that_cannot_be_read_drops_everything() {
 
 /// Else one client's typing error would cost the hits of all.
 #[tokio::test]
-async fn a_statement_that_the_store_refuses_drops_nothing() {
+async fn a_statement_that_the_upstream_refuses_drops_nothing() {
     let proxy = with_old_entry().await;
     for statement in [
         "UPSERT INTO \"orders\" VALUE {'pk': 'a'}",
@@ -87,7 +87,7 @@ async fn a_statement_that_the_store_refuses_drops_nothing() {
         "DELETE FROM \"orders\" WHERE v = 'a'",
     ] {
         let refusal = json!({"__type": "com.amazonaws.dynamodb.v20120810#ValidationException"});
-        proxy.store.next("ExecuteStatement", Behaviour::Answer(400, refusal));
+        proxy.upstream.next("ExecuteStatement", Behaviour::Answer(400, refusal));
         let body = json!({"Statement": statement});
         let reply = proxy.call("ExecuteStatement", body).await;
         assert_eq!(reply.error(), "ValidationException");
@@ -95,14 +95,14 @@ async fn a_statement_that_the_store_refuses_drops_nothing() {
     }
 }
 
-/// The store may refuse to describe a table, and execute a statement on it all the same.
+/// The upstream may refuse to describe a table, and execute a statement on it all the same.
 #[tokio::test]
 async fn a_statement_on_a_table_that_is_not_known_by_that_name_drops_what_is_held_of_it() {
     let proxy = with_old_entry().await;
     let arn = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
-    proxy.store.create_table(arn, "00000000-0000-4000-8000-000000000001");
+    proxy.upstream.create_table(arn, "00000000-0000-4000-8000-000000000001");
     let refusal = json!({"__type": "com.amazonaws.dynamodb.v20120810#ThrottlingException"});
-    proxy.store.next("DescribeTable", Behaviour::Answer(400, refusal));
+    proxy.upstream.next("DescribeTable", Behaviour::Answer(400, refusal));
     let body = json!({"Statement": format!("DELETE FROM \"{arn}\" WHERE pk = 'a'")});
     call(&proxy, "ExecuteStatement", body).await;
     assert_eq!(proxy.get("a").await.cache(), "miss");
@@ -113,7 +113,7 @@ async fn a_statement_that_reads_or_writes_elsewhere_leaves_the_entry() {
     let proxy = with_old_entry().await;
     let body = json!({"Statement": "SELECT * FROM \"orders\" WHERE pk = 'a'"});
     call(&proxy, "ExecuteStatement", body).await;
-    proxy.store.create_table("other", "00000000-0000-4000-8000-000000000002");
+    proxy.upstream.create_table("other", "00000000-0000-4000-8000-000000000002");
     let body = json!({"Statement": "DELETE FROM \"other\" WHERE pk = 'a'"});
     call(&proxy, "ExecuteStatement", body).await;
     assert_eq!(proxy.get("a").await.cache(), "hit");
@@ -124,7 +124,7 @@ async fn a_request_that_is_none_is_not_sent() {
     let proxy = Proxy::start().await;
     let reply = proxy.call("ExecuteStatement", json!({})).await;
     assert_eq!((reply.status.as_u16(), reply.error()), (400, "ValidationException"));
-    assert_eq!(proxy.store.count("ExecuteStatement"), 0);
+    assert_eq!(proxy.upstream.count("ExecuteStatement"), 0);
 }
 
 #[tokio::test]

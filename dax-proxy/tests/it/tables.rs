@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::client::{Proxy, item, key, query};
-use crate::fake_store::Behaviour;
+use crate::fake_upstream::Behaviour;
 
 #[tokio::test]
 async fn a_table_that_is_deleted_and_made_again_is_another_table() {
@@ -13,7 +13,7 @@ async fn a_table_that_is_deleted_and_made_again_is_another_table() {
     proxy.call("DeleteTable", json!({"TableName": "orders"})).await;
     let gone = proxy.get("a").await;
     assert_eq!((gone.status.as_u16(), gone.error()), (400, "ResourceNotFoundException"));
-    proxy.store.create_table("orders", "00000000-0000-4000-8000-000000000009");
+    proxy.upstream.create_table("orders", "00000000-0000-4000-8000-000000000009");
     let read = proxy.get("a").await;
     assert_eq!((read.cache(), read.body), ("miss", json!({})));
 }
@@ -21,7 +21,7 @@ async fn a_table_that_is_deleted_and_made_again_is_another_table() {
 #[tokio::test]
 async fn a_table_operation_drops_what_is_held_of_its_table_and_of_no_other() {
     let proxy = Proxy::start().await;
-    proxy.store.create_table("other", "00000000-0000-4000-8000-000000000002");
+    proxy.upstream.create_table("other", "00000000-0000-4000-8000-000000000002");
     let other = json!({"TableName": "other", "Key": key("a")});
     proxy.call("GetItem", other.clone()).await;
     proxy.put("a", "1").await;
@@ -34,18 +34,18 @@ async fn a_table_operation_drops_what_is_held_of_its_table_and_of_no_other() {
 async fn a_table_is_described_once_however_many_ask() {
     let proxy = Proxy::start().await;
     futures::future::join_all((0..20).map(async |n| proxy.get(&n.to_string()).await)).await;
-    assert_eq!(proxy.store.count("DescribeTable"), 1);
+    assert_eq!(proxy.upstream.count("DescribeTable"), 1);
 }
 
 #[tokio::test]
-async fn a_table_that_is_not_there_is_the_stores_to_report_and_is_asked_for_again() {
+async fn a_table_that_is_not_there_is_the_upstreams_to_report_and_is_asked_for_again() {
     let proxy = Proxy::start().await;
     let read = json!({"TableName": "later", "Key": key("a")});
     let missing = proxy.call("GetItem", read.clone()).await;
     assert_eq!((missing.status.as_u16(), missing.cache()), (400, "bypass"));
     assert_eq!(missing.headers["x-amzn-requestid"], "STORE");
-    proxy.store.create_table("later", "00000000-0000-4000-8000-000000000003");
-    proxy.store.put("later", item("a", "1"));
+    proxy.upstream.create_table("later", "00000000-0000-4000-8000-000000000003");
+    proxy.upstream.put("later", item("a", "1"));
     assert_eq!(proxy.call("GetItem", read.clone()).await.body, json!({"Item": item("a", "1")}));
     assert_eq!(proxy.call("GetItem", read).await.cache(), "hit");
 }
@@ -63,7 +63,7 @@ async fn a_restore_or_an_import_of_another_table_drops_nothing() {
         ("ImportTable", json!({"TableCreationParameters": {"TableName": "new"}})),
         ("UpdateGlobalTable", json!({"GlobalTableName": "new"})),
     ] {
-        proxy.store.next(operation, Behaviour::Answer(200, json!({})));
+        proxy.upstream.next(operation, Behaviour::Answer(200, json!({})));
         assert_eq!(proxy.call(operation, body).await.status, 200);
         assert_eq!(proxy.get("a").await.cache(), "hit", "{operation}");
     }
@@ -95,7 +95,7 @@ async fn a_table_has_its_own_ttls_and_its_own_counters() {
     })
     .await;
     let other = "arn:aws:dynamodb:us-east-1:000000000000:table/other";
-    proxy.store.create_table(other, "00000000-0000-4000-8000-000000000002");
+    proxy.upstream.create_table(other, "00000000-0000-4000-8000-000000000002");
     for (table, items, pages) in
         [("orders", ["miss", "hit"], ["miss", "hit"]), (other, ["miss"; 2], ["bypass"; 2])]
     {

@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 
 use crate::client::{Proxy, item};
-use crate::fake_store::{Behaviour, Gate};
+use crate::fake_upstream::{Behaviour, Gate};
 
-/// A proxy that has cached `a` and `b`. The store has newer ones.
+/// A proxy that has cached `a` and `b`. The upstream has newer ones.
 async fn with_old_entries() -> Proxy {
     let proxy = Proxy::start().await;
     for key in ["a", "b"] {
-        proxy.store.put("orders", item(key, "1"));
+        proxy.upstream.put("orders", item(key, "1"));
         assert_eq!(proxy.get(key).await.cache(), "miss");
-        proxy.store.put("orders", item(key, "2"));
+        proxy.upstream.put("orders", item(key, "2"));
         assert_eq!(proxy.get(key).await.cache(), "hit");
     }
     proxy
@@ -33,32 +33,32 @@ fn writes_a_and_checks_b() -> Value {
 #[tokio::test]
 async fn what_a_transaction_writes_is_dropped_and_read_again() {
     let proxy = with_old_entries().await;
-    proxy.store.next("TransactWriteItems", Behaviour::Answer(200, json!({})));
+    proxy.upstream.next("TransactWriteItems", Behaviour::Answer(200, json!({})));
     let reply = proxy.call("TransactWriteItems", writes_a_and_checks_b()).await;
     assert_eq!((reply.status.as_u16(), reply.cache()), (200, "bypass"));
-    let sent = proxy.store.last("TransactWriteItems").body;
+    let sent = proxy.upstream.last("TransactWriteItems").body;
     assert_eq!(sent["TransactItems"].as_array().unwrap().len(), 2);
     assert_eq!(proxy.get("a").await.body, json!({"Item": item("a", "2")}));
     assert_eq!(proxy.get("a").await.cache(), "hit");
     assert_eq!(proxy.get("b").await.cache(), "hit", "it was only checked");
 }
 
-/// The store may execute it on the recreated table, of which the cache holds nothing until then.
+/// The upstream may execute it on the recreated table, of which the cache holds nothing until then.
 #[tokio::test]
 async fn a_transaction_in_flight_while_its_table_is_made_anew() {
     let proxy = with_old_entries().await;
     let gate = Gate::new();
-    proxy.store.next("TransactWriteItems", Behaviour::HoldReply(gate.clone()));
+    proxy.upstream.next("TransactWriteItems", Behaviour::HoldReply(gate.clone()));
     let transaction = proxy.call("TransactWriteItems", writes_a_and_checks_b());
     let meanwhile = async {
         gate.reached().await;
         let orders = json!({"TableName": "orders"});
         proxy.call("DeleteTable", orders).await;
-        proxy.store.create_table("orders", "00000000-0000-4000-8000-000000000002");
+        proxy.upstream.create_table("orders", "00000000-0000-4000-8000-000000000002");
         for _ in 0..2 {
             assert_eq!(proxy.get("a").await.cache(), "miss");
         }
-        proxy.store.put("orders", item("a", "3"));
+        proxy.upstream.put("orders", item("a", "3"));
         gate.open();
     };
     let (reply, ()) = tokio::join!(transaction, meanwhile);
@@ -76,7 +76,7 @@ async fn a_cancelled_transaction_changes_nothing_here() {
         "CancellationReasons": [{"Code": "None"}, {"Code": "ConditionalCheckFailed"}],
     });
     let answer = Behaviour::Answer(400, cancelled.clone());
-    proxy.store.next("TransactWriteItems", answer);
+    proxy.upstream.next("TransactWriteItems", answer);
     let reply = proxy.call("TransactWriteItems", writes_a_and_checks_b()).await;
     assert_eq!((reply.status.as_u16(), &reply.body), (400, &cancelled));
     assert_eq!(proxy.get("a").await.cache(), "hit");
@@ -86,7 +86,7 @@ async fn a_cancelled_transaction_changes_nothing_here() {
 async fn after_an_unknown_outcome_the_items_are_read_again() {
     let proxy = with_old_entries().await;
     let failed = json!({"__type": "com.amazonaws.dynamodb.v20120810#InternalServerError"});
-    proxy.store.next("TransactWriteItems", Behaviour::Answer(500, failed));
+    proxy.upstream.next("TransactWriteItems", Behaviour::Answer(500, failed));
     proxy.call("TransactWriteItems", writes_a_and_checks_b()).await;
     assert_eq!(proxy.get("a").await.cache(), "miss");
 }
@@ -95,11 +95,11 @@ async fn after_an_unknown_outcome_the_items_are_read_again() {
 async fn reads_of_a_transaction_pass_by_the_cache() {
     let proxy = with_old_entries().await;
     let answer = json!({"Responses": [{"Item": item("a", "2")}]});
-    proxy.store.next("TransactGetItems", Behaviour::Answer(200, answer.clone()));
+    proxy.upstream.next("TransactGetItems", Behaviour::Answer(200, answer.clone()));
     let body = json!({"TransactItems": [
         {"Get": {"TableName": "orders", "Key": {"pk": {"S": "a"}}}},
     ]});
     let reply = proxy.call("TransactGetItems", body).await;
     assert_eq!((reply.cache(), &reply.body), ("bypass", &answer));
-    assert_eq!(proxy.get("a").await.cache(), "hit", "and store nothing");
+    assert_eq!(proxy.get("a").await.cache(), "hit", "and upstream nothing");
 }

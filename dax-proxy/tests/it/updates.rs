@@ -21,7 +21,7 @@ async fn check(return_values: Option<&str>, sent: Option<&str>, answer: Value, c
     proxy.call("PutItem", json!({"TableName": "orders", "Item": old})).await;
     let reply = proxy.call("UpdateItem", update(return_values)).await;
     assert_eq!((reply.status.as_u16(), reply.body), (200, answer), "{return_values:?}");
-    assert_eq!(proxy.store.last("UpdateItem").body["ReturnValues"].as_str(), sent);
+    assert_eq!(proxy.upstream.last("UpdateItem").body["ReturnValues"].as_str(), sent);
     let read = proxy.get("a").await;
     let new = json!({"pk": {"S": "a"}, "v": {"S": "new"}, "w": {"S": "kept"}});
     assert_eq!((read.cache(), &read.body["Item"]), (cached, &new), "{return_values:?}");
@@ -46,6 +46,6 @@ async fn an_update_of_a_list_element_is_sent_as_it_is_and_drops_the_key() {
     let mut request = update(Some("UPDATED_NEW"));
     request["UpdateExpression"] = json!("SET v[7] = :v");
     proxy.call("UpdateItem", request.clone()).await;
-    assert_eq!(proxy.store.last("UpdateItem").body, request);
+    assert_eq!(proxy.upstream.last("UpdateItem").body, request);
     assert_eq!(proxy.get("a").await.cache(), "miss");
 }

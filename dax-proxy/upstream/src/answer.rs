@@ -7,7 +7,7 @@ use stator_dax_codec::wire::MembersError;
 use stator_kit::memory::Exhausted;
 use stator_model::{ApiError, ErrorCode};
 
-use crate::{StoreAnswer, TableError, UpstreamError};
+use crate::{TableError, UpstreamAnswer, UpstreamError};
 
 /// Where an answer came from: the value of the header `x-stator-cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub enum CacheOutcome {
     Hit,
     /// At least a part was fetched, and may be stored.
     Miss,
-    /// The store answered, and no part may be stored: strongly consistent reads, writes, errors.
+    /// The upstream answered, and no part may be stored: strongly consistent reads, writes, errors.
     Bypass,
 }
 
@@ -37,9 +37,9 @@ pub struct Answer {
     /// Checksum of `body`, where it is known already.
     pub crc32: Option<u32>,
     pub outcome: CacheOutcome,
-    /// The id that the store gave the request, so that one id finds the request in the logs of both.
+    /// The id that the upstream gave the request, so that one id finds the request in the logs of both.
     pub request_id: Option<HeaderValue>,
-    /// See [`StoreAnswer::is_repeated`]. The client may be a sidecar.
+    /// See [`UpstreamAnswer::is_repeated`]. The client may be a sidecar.
     pub is_repeated: bool,
 }
 
@@ -51,9 +51,9 @@ pub struct Refusal(Answer);
 /// Why a request has no answer of its own. All requests that waited for one fill share it.
 #[derive(Clone, Debug)]
 pub enum Failure {
-    /// The store's answer, which is passed on unchanged.
-    Refused(StoreAnswer),
-    /// The store did not answer.
+    /// The upstream's answer, which is passed on unchanged.
+    Refused(UpstreamAnswer),
+    /// The upstream did not answer.
     Upstream(UpstreamError),
 }
 
@@ -76,8 +76,8 @@ impl Answer {
         Self { crc32: Some(crc32), ..Self::ok(body, outcome) }
     }
 
-    pub fn passed(answered: StoreAnswer, outcome: CacheOutcome) -> Self {
-        let StoreAnswer { status, body, request_id, is_repeated } = answered;
+    pub fn passed(answered: UpstreamAnswer, outcome: CacheOutcome) -> Self {
+        let UpstreamAnswer { status, body, request_id, is_repeated } = answered;
         Self { status, body, crc32: None, outcome, request_id, is_repeated }
     }
 
@@ -106,16 +106,16 @@ impl Failure {
         matches!(self, Self::Refused(answer) if answer.refuses_sender())
     }
 
-    /// The store's answer is not what the API describes.
+    /// The upstream's answer is not what the API describes.
     pub fn unreadable() -> Self {
-        tracing::warn!("cannot parse the store's response");
+        tracing::warn!("cannot parse the upstream's response");
         Self::Upstream(UpstreamError::Lost)
     }
 }
 
 impl Refusal {
     /// Passes on what the upstream has answered in place of a result. A success with such a body is unreadable.
-    fn passed(answered: StoreAnswer) -> Self {
+    fn passed(answered: UpstreamAnswer) -> Self {
         match answered.status.is_success() {
             true => Failure::unreadable().into(),
             false => Self(Answer::passed(answered, CacheOutcome::Bypass)),
@@ -213,9 +213,9 @@ impl From<UpstreamError> for Refusal {
 impl From<UpstreamError> for ApiError {
     fn from(error: UpstreamError) -> Self {
         match error {
-            UpstreamError::NotSent => ApiError::unavailable("The store cannot be reached."),
+            UpstreamError::NotSent => ApiError::unavailable("The upstream cannot be reached."),
             // 500 leaves open whether a write has happened, and that is what DynamoDB answers then.
-            UpstreamError::Lost => ApiError::internal("The store did not answer."),
+            UpstreamError::Lost => ApiError::internal("The upstream did not answer."),
             UpstreamError::Busy => throttled(),
             UpstreamError::NoMemory => stator_front::throttled(Exhausted),
         }

@@ -1,4 +1,4 @@
-//! Sends requests to the store.
+//! Sends requests to the upstream.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use super::endpoints::Endpoints;
 use super::exchange::{Exchange, RawConnection};
 use super::key::OwnKey;
 use super::metrics::UpstreamMetrics;
-use super::response::{StoreAnswer, read_answer};
+use super::response::{UpstreamAnswer, read_answer};
 use super::retry::{RETRY_FOR, Retries};
 use crate::{Question, Sender};
 
@@ -37,7 +37,7 @@ use crate::{Question, Sender};
 /// process has to drain.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Pause between two probes of a store that does not answer yet.
+/// Pause between two probes of an upstream that does not answer yet.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Time to open a connection for another protocol than HTTP; as long as HTTP connections have.
@@ -75,7 +75,7 @@ pub struct UpstreamOptions {
     pub authorities: PathBuf,
 }
 
-/// The client of the store. It keeps connections open.
+/// The client of the upstream. It keeps connections open.
 pub struct Upstream {
     endpoints: Arc<Endpoints>,
     client: Arc<dyn Exchange>,
@@ -86,7 +86,7 @@ pub struct Upstream {
     /// For connections that speak another protocol than HTTP.
     tls: Option<ReloadingClientConfig>,
     pub key: Arc<OwnKey>,
-    /// Notified when a poll reports that the store encrypts at rest.
+    /// Notified when a poll reports that the upstream encrypts at rest.
     pub encrypts: Notify,
     /// Notified whenever a sidecar's poll of the feed is refused.
     pub refuses_feed: Notify,
@@ -101,15 +101,15 @@ pub struct Upstream {
 pub enum UpstreamError {
     /// It was surely not sent.
     NotSent,
-    /// It was not sent, because too many such requests wait for the store.
+    /// It was not sent, because too many such requests wait for the upstream.
     Busy,
     /// It may have been executed.
     Lost,
-    /// The store has answered a read, and the memory budget had no space for the answer.
+    /// The upstream has answered a read, and the memory budget had no space for the answer.
     NoMemory,
 }
 
-/// The memory in which an answer of the store is kept.
+/// The memory in which an answer of the upstream is kept.
 #[derive(Clone, Copy)]
 pub enum AnswerMemory<'a> {
     /// The answer waits for space, and may be dropped.
@@ -129,9 +129,9 @@ pub enum FeedError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpstreamStartError {
-    #[error("cannot load the CA certificates for the store")]
+    #[error("cannot load the CA certificates for the upstream")]
     Tls(#[from] TlsError),
-    #[error("cannot get a key for the store: {0}")]
+    #[error("cannot get a key for the upstream: {0}")]
     Key(String),
     #[error("the endpoint does not report its region; set --region")]
     Region,
@@ -169,7 +169,7 @@ impl Upstream {
         })
     }
 
-    /// A client that reaches the store through `exchange`.
+    /// A client that reaches the upstream through `exchange`.
     #[cfg(any(test, feature = "testing"))]
     pub fn over(exchange: Arc<dyn Exchange>, clock: SharedClock) -> Self {
         Self {
@@ -197,12 +197,12 @@ impl Upstream {
         operation: Operation,
         body: Bytes,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         self.call_named(sender, operation, body, None, memory).await
     }
 
     /// As [`Self::call_within`], and passes on the name that the attempts of an SDK's call share.
-    /// The answer may then be [that of an earlier attempt](StoreAnswer::is_repeated).
+    /// The answer may then be [that of an earlier attempt](UpstreamAnswer::is_repeated).
     pub async fn call_named(
         &self,
         sender: &Sender,
@@ -210,7 +210,7 @@ impl Upstream {
         body: Bytes,
         invocation: Option<Invocation>,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
             let mut request = self.request(operation, body.clone())?;
             if let Some(invocation) = invocation {
@@ -220,7 +220,7 @@ impl Upstream {
             self.signed_for(sender, request)
         };
         let answer = self.send(request).await?;
-        // The store also verifies an issued key, which may have been revoked a moment ago.
+        // The upstream also verifies an issued key, which may have been revoked a moment ago.
         Ok(if sender.has_issued_key() { answer } else { answer.for_own_signature() })
     }
 
@@ -229,9 +229,9 @@ impl Upstream {
         &self,
         operation: Operation,
         body: Bytes,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
-        self.send(request).await.map(StoreAnswer::for_own_signature)
+        self.send(request).await.map(UpstreamAnswer::for_own_signature)
     }
 
     /// As [`Self::call_for_itself`], on connections that clients do not use, and with a timeout of its own.
@@ -241,11 +241,11 @@ impl Upstream {
         operation: Operation,
         body: Bytes,
         timeout: Duration,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || self.signed_for(&Sender::Itself, self.request(operation, body.clone())?);
         self.send_to_any(self.questions.as_ref(), timeout, Duration::ZERO, request)
             .await
-            .map(StoreAnswer::for_own_signature)
+            .map(UpstreamAnswer::for_own_signature)
     }
 
     /// Asks a cache node about a read. Any other upstream executes the read instead.
@@ -255,7 +255,7 @@ impl Upstream {
         question: Question,
         operation: Operation,
         body: Bytes,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
             let mut request = self.request(operation, body.clone())?;
             question.insert_into(request.headers_mut());
@@ -270,7 +270,7 @@ impl Upstream {
         service: Service,
         form: Bytes,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || self.form_request(form.clone());
         self.send(|| self.signed_as(requester, service, request()?, memory)).await
     }
@@ -282,7 +282,7 @@ impl Upstream {
         original: &http::HeaderMap,
         body: Bytes,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
             let mut request = Request::post(self.endpoints.current().clone());
             for name in ["content-type", "x-amz-target"] {
@@ -308,7 +308,7 @@ impl Upstream {
     }
 
     /// For AssumeRoleWithWebIdentity.
-    pub async fn call_unsigned(&self, form: Bytes) -> Result<StoreAnswer, UpstreamError> {
+    pub async fn call_unsigned(&self, form: Bytes) -> Result<UpstreamAnswer, UpstreamError> {
         self.send(|| self.form_request(form.clone())).await
     }
 
@@ -318,7 +318,7 @@ impl Upstream {
         parts: &http::request::Parts,
         body: Bytes,
         memory: AnswerMemory<'_>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
             let mut uri = self.endpoints.current().clone().into_parts();
             uri.path_and_query = parts.uri.path_and_query().cloned();
@@ -394,7 +394,7 @@ impl Upstream {
         timeout: Duration,
         patience: Duration,
         build: impl Fn() -> Result<Request<Bytes>, UpstreamError>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let deadline = Instant::now() + timeout;
         let mut retries = Retries::new(self.endpoints.len(), patience);
         loop {
@@ -411,7 +411,7 @@ impl Upstream {
     async fn send(
         &self,
         build: impl Fn() -> Result<Request<Bytes>, UpstreamError>,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         self.send_to_any(self.client.as_ref(), DEADLINE, RETRY_FOR, build).await
     }
 
@@ -420,7 +420,7 @@ impl Upstream {
         client: &dyn Exchange,
         mut request: Request<Bytes>,
         deadline: Instant,
-    ) -> Result<StoreAnswer, UpstreamError> {
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         trace::inject(request.headers_mut());
         let (started, uri) = (Instant::now(), request.uri().clone());
         let response = client.exchange(request, deadline).await;
@@ -449,7 +449,7 @@ impl Upstream {
         }
     }
 
-    /// Sends requests until the store accepts one that is signed with this key. Until then, `readiness` shows the problem.
+    /// Sends requests until the upstream accepts one that is signed with this key. Until then, `readiness` shows the problem.
     pub async fn wait_until_it_answers(&self, readiness: &Readiness) {
         loop {
             match self
@@ -466,9 +466,9 @@ impl Upstream {
                 Ok(answered) => {
                     let name = answered.error_name().unwrap_or_default();
                     readiness
-                        .set_not_ready(format!("the store answers {} {name}", answered.status));
+                        .set_not_ready(format!("the upstream answers {} {name}", answered.status));
                 }
-                Err(_) => readiness.set_not_ready("the store cannot be reached".to_owned()),
+                Err(_) => readiness.set_not_ready("the upstream cannot be reached".to_owned()),
             }
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
@@ -539,9 +539,9 @@ impl Upstream {
         drop(outage);
         let error = error.map(ToString::to_string);
         match (before, reachable) {
-            (true, false) => warn!(error, "the store does not answer"),
-            (false, true) => info!("the store answers again"),
-            (false, false) => debug!(error, "the store does not answer"),
+            (true, false) => warn!(error, "the upstream does not answer"),
+            (false, true) => info!("the upstream answers again"),
+            (false, false) => debug!(error, "the upstream does not answer"),
             (true, true) => {}
         }
     }

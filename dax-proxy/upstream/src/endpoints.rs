@@ -1,4 +1,4 @@
-//! The addresses of the store. Requests go to one of them until it fails, and then to the next.
+//! The addresses of the upstream. Requests go to one of them until it fails, and then to the next.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -32,7 +32,7 @@ impl Endpoints {
                 .then_some((index + 1) % self.len())
         };
         if self.current.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
-            info!(upstream = %self.current(), "trying another endpoint of the store");
+            info!(upstream = %self.current(), "trying another endpoint of the upstream");
         }
     }
 

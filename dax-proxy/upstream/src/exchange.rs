@@ -1,4 +1,4 @@
-//! The connection between the proxy and the store.
+//! The connection between the proxy and the upstream.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;

@@ -1,7 +1,7 @@
-//! The store behind the cache: any DynamoDB endpoint over HTTP or HTTPS.
+//! The upstream behind the cache: any DynamoDB endpoint over HTTP or HTTPS.
 //!
 //! The proxy signs every request anew with its own key, as Amazon's cache does with its service role, and gives it a
-//! deadline. What the store answers (status, error code, body) goes to the caller unchanged, except that a refusal of the
+//! deadline. What the upstream answers (status, error code, body) goes to the caller unchanged, except that a refusal of the
 //! proxy's own key says whose key it is. A Stator also learns for whom
 //! each request runs: see `access` in the program. Nothing is sent twice: the client's SDK retries, and knows whether it may.
 //! The cache itself retries only what was surely not sent.
@@ -34,7 +34,7 @@ pub use self::key::{OwnKey, SigningKey};
 pub use self::question::Question;
 pub use self::region::region_of;
 pub use self::renewal::KeyRenewal;
-pub use self::response::StoreAnswer;
+pub use self::response::UpstreamAnswer;
 pub use self::retry::abandoned;
 pub use self::sender::Sender;
 pub use self::tables::{

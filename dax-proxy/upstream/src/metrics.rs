@@ -1,4 +1,4 @@
-//! Counts of the requests to the store.
+//! Counts of the requests to the upstream.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -15,7 +15,8 @@ pub(super) struct UpstreamMetrics {
 impl UpstreamMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
-            not_sent: registry.create("not_sent", "Requests that surely did not reach the store"),
+            not_sent: registry
+                .create("not_sent", "Requests that surely did not reach the upstream"),
             lost: registry
                 .create("lost", "Requests without a readable answer, which may have been executed"),
             // From 0.25 ms, a read on loopback, to 16 s, just under the deadline.
@@ -23,7 +24,7 @@ impl UpstreamMetrics {
         };
         registry.register_with_unit(
             "request",
-            "Latency of a request to the store, until the response is complete",
+            "Latency of a request to the upstream, until the response is complete",
             Unit::Seconds,
             metrics.seconds.clone(),
         );

@@ -66,10 +66,12 @@ impl KeyRenewal {
                 Ok(key)
                     if own.current().is_some_and(|current| is_same(&current.access_key, &key)) => {}
                 Ok(key) => {
-                    info!(upstream_key = key.id, "renewed the key for the store");
+                    info!(upstream_key = key.id, "renewed the key for the upstream");
                     own.replace(SigningKey::new(key, &region, None));
                 }
-                Err(error) if !was_failing => warn!(%error, "cannot renew the key for the store"),
+                Err(error) if !was_failing => {
+                    warn!(%error, "cannot renew the key for the upstream")
+                }
                 Err(_) => {}
             }
         }

@@ -1,4 +1,4 @@
-//! The store's answers, and what they say about a write.
+//! The upstream's answers, and what they say about a write.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
@@ -22,7 +22,7 @@ const SIGNATURE_ERRORS: [ErrorCode; 3] = [
 
 /// An answer of any status.
 #[derive(Clone, Debug)]
-pub struct StoreAnswer {
+pub struct UpstreamAnswer {
     pub status: StatusCode,
     pub body: Bytes,
     pub request_id: Option<HeaderValue>,
@@ -31,7 +31,7 @@ pub struct StoreAnswer {
     pub is_repeated: bool,
 }
 
-impl StoreAnswer {
+impl UpstreamAnswer {
     pub fn is_success(&self) -> bool {
         self.status == StatusCode::OK
     }
@@ -40,8 +40,8 @@ impl StoreAnswer {
         !self.is_success() && self.error_name().as_deref() == Some(code.as_str())
     }
 
-    /// Whether the answer says that a write has surely not happened, because the store itself has refused it. A 5xx, or
-    /// an answer of something between the proxy and the store, says nothing. A 413 has no body, and is a refusal whoever sends it.
+    /// Whether the answer says that a write has surely not happened, because the upstream itself has refused it. A 5xx, or
+    /// an answer of something between the proxy and the upstream, says nothing. A 413 has no body, and is a refusal whoever sends it.
     pub fn surely_not_executed(&self) -> bool {
         if self.status == StatusCode::PAYLOAD_TOO_LARGE {
             return true;
@@ -52,7 +52,7 @@ impl StoreAnswer {
         refused && self.error_name().is_some_and(|name| name != in_progress)
     }
 
-    /// Whether the store has refused the sender. It has then executed nothing, and may serve another sender.
+    /// Whether the upstream has refused the sender. It has then executed nothing, and may serve another sender.
     pub fn refuses_sender(&self) -> bool {
         self.is_error(ErrorCode::AccessDeniedException)
             || SIGNATURE_ERRORS.iter().any(|code| self.is_error(*code))
@@ -88,17 +88,19 @@ impl StoreAnswer {
 
 /// Reads an answer, and verifies its checksum if it has one. The proxy asks for uncompressed answers, but callers of
 /// requests that it passes on may have asked for others.
-pub(super) async fn read_answer(response: Response<Bytes>) -> Result<StoreAnswer, UpstreamError> {
+pub(super) async fn read_answer(
+    response: Response<Bytes>,
+) -> Result<UpstreamAnswer, UpstreamError> {
     let (parts, body) = response.into_parts();
     if !crc32_matches(&parts.headers, &body) {
-        warn!("an answer of the store does not match its checksum");
+        warn!("an answer of the upstream does not match its checksum");
         return Err(UpstreamError::Lost);
     }
     let Ok(Some(body)) = decoded(&parts.headers, body, ANSWER_BYTES_MAX).await else {
-        warn!("an answer of the store cannot be decompressed");
+        warn!("an answer of the upstream cannot be decompressed");
         return Err(UpstreamError::Lost);
     };
-    Ok(StoreAnswer {
+    Ok(UpstreamAnswer {
         status: parts.status,
         body,
         request_id: parts.headers.get(REQUEST_ID_HEADER).cloned(),
@@ -118,8 +120,8 @@ fn crc32_matches(headers: &HeaderMap, body: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &'static str) -> StoreAnswer {
-        StoreAnswer {
+    fn answer(status: u16, body: &'static str) -> UpstreamAnswer {
+        UpstreamAnswer {
             status: StatusCode::from_u16(status).unwrap(),
             body: Bytes::from_static(body.as_bytes()),
             request_id: None,
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_stores_own_refusal_says_that_nothing_was_written() {
+    fn only_the_upstreams_own_refusal_says_that_nothing_was_written() {
         let refusal =
             r#"{"__type":"com.amazonaws.dynamodb.v20120810#ConditionalCheckFailedException"}"#;
         assert!(answer(400, refusal).surely_not_executed());

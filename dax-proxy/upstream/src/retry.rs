@@ -1,7 +1,7 @@
 //! Retries of requests that were surely not sent.
 //!
 //! An SDK has a small quota of retries for all its requests, and a client with many requests in
-//! flight uses it up within a moment. So the cache itself waits while the store restarts.
+//! flight uses it up within a moment. So the cache itself waits while the upstream restarts.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::stalls::STALL;
 
-/// How long requests are retried after the store has stopped answering. It is the length of a
+/// How long requests are retried after the upstream has stopped answering. It is the length of a
 /// stall, so that no write is sent after one.
 pub(super) const RETRY_FOR: Duration = STALL;
 const PAUSE: Duration = Duration::from_millis(100);

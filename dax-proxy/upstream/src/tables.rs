@@ -1,8 +1,8 @@
-//! What the proxy knows about the store's tables: identity and key schema, from `DescribeTable`.
+//! What the proxy knows about the upstream's tables: identity and key schema, from `DescribeTable`.
 //!
 //! Entries are found by TableId, so that a deleted and recreated table is another table. The proxy asks for a table
 //! again after [`REFRESH_AFTER`], without making a request wait for it. After [`USE_AT_MOST`] requests wait for the
-//! answer. It forgets a table when the store says that there is none, or when a request has changed the table.
+//! answer. It forgets a table when the upstream says that there is none, or when a request has changed the table.
 //!
 //! **Two identities under one name.** While requests that use the old identity are in flight, their fences are on other
 //! keys than those of the new one. Until they have ended, nothing of the new table is stored: [`Table::may_store`].
@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 pub use self::describe::Described;
 use super::client::{Upstream, UpstreamError};
-use super::response::StoreAnswer;
+use super::response::UpstreamAnswer;
 use crate::{Question, Sender};
 
 /// Age at which the proxy asks for a table again. Within this time it notices that another client has deleted and
@@ -41,7 +41,7 @@ const REFRESH_AFTER: Duration = Duration::from_secs(60);
 /// Pause before the proxy asks again, after a failure or if the table may have been replaced.
 const REFRESH_PAUSE: Duration = Duration::from_secs(1);
 
-/// Age at which knowledge of a table is not used any more. Until then, a store that cannot be reached or refuses to
+/// Age at which knowledge of a table is not used any more. Until then, an upstream that cannot be reached or refuses to
 /// answer costs no hits.
 const USE_AT_MOST: Duration = Duration::from_secs(600);
 
@@ -95,7 +95,7 @@ pub struct Table {
     doubted: AtomicBool,
     /// Tables that had this name before, while requests may still use them.
     predecessors: Vec<Weak<Table>>,
-    /// The name was forgotten while the store was asked. Only one request uses this table, and it stores nothing.
+    /// The name was forgotten while the upstream was asked. Only one request uses this table, and it stores nothing.
     passing: bool,
 }
 
@@ -116,8 +116,8 @@ impl Table {
 
 #[derive(Clone, Debug)]
 pub enum TableError {
-    /// The store has answered something else than a table.
-    Refused(StoreAnswer),
+    /// The upstream has answered something else than a table.
+    Refused(UpstreamAnswer),
     Unreachable(UpstreamError),
 }
 
@@ -141,7 +141,7 @@ pub struct Tables {
 /// Learns of tables that are dropped, and may know their identity: the other nodes of a cache cluster, where every node
 /// must find a table's entries under the same id, and sidecars.
 pub trait TablePeers: Send + Sync + 'static {
-    /// Which table has that name in the whole cluster. `None`: this node must ask the store.
+    /// Which table has that name in the whole cluster. `None`: this node must ask the upstream.
     fn identify(&self, name: String) -> BoxFuture<'_, Option<Result<Described, TableError>>>;
 
     /// The caches have dropped a table; `None`: every table.
@@ -152,7 +152,7 @@ pub trait TablePeers: Send + Sync + 'static {
 #[derive(Default)]
 struct Slot {
     state: Mutex<SlotState>,
-    /// Held by the request that asks the store, so that many requests ask once.
+    /// Held by the request that asks the upstream, so that many requests ask once.
     asking: tokio::sync::Mutex<()>,
 }
 
@@ -160,9 +160,9 @@ struct Slot {
 struct SlotState {
     current: Option<Arc<Table>>,
     previous: Vec<Weak<Table>>,
-    /// The table that the store has last named.
+    /// The table that the upstream has last named.
     last: Option<TableId>,
-    /// The id that the store itself last returned, and when it was asked. An id from the primary does not count: it may be stale.
+    /// The id that the upstream itself last returned, and when it was asked. An id from the primary does not count: it may be stale.
     confirmed: Option<(TableId, Instant)>,
     /// How often the name was forgotten. An answer to an earlier question is not kept.
     forgotten: u64,
@@ -198,7 +198,7 @@ impl Tables {
         }
     }
 
-    /// As [`Self::get`], but `None` if the store must be asked first.
+    /// As [`Self::get`], but `None` if the upstream must be asked first.
     pub fn known(self: &Arc<Self>, name: &str, now: Instant) -> Option<Arc<Table>> {
         let table = self.current(name)?;
         let age = now.saturating_duration_since(table.known_since);
@@ -211,7 +211,7 @@ impl Tables {
         Some(table)
     }
 
-    /// Drops everything that is held of the table, and asks for it again when it is next needed. Called when the store
+    /// Drops everything that is held of the table, and asks for it again when it is next needed. Called when the upstream
     /// says that there is no such table, and after an operation that may have changed it.
     pub fn forget(&self, name: &str) {
         let slot = self.names.read().get(name).cloned();
@@ -233,7 +233,7 @@ impl Tables {
     pub fn forget_id(&self, id: TableId) {
         for slot in self.slots() {
             let named = slot.state.lock().current.clone();
-            // A name that the store is being asked about may turn out to be one of this table.
+            // A name that the upstream is being asked about may turn out to be one of this table.
             if named.is_none_or(|table| table.handle.id() == id) {
                 self.forget_slot(&slot);
             }
@@ -298,7 +298,7 @@ impl Tables {
         }
     }
 
-    /// Makes a table known as if the store had described it.
+    /// Makes a table known as if the upstream had described it.
     #[cfg(any(test, feature = "testing"))]
     pub fn know(&self, name: &str, id: TableId, key_schema: KeySchema, now: Instant) -> Arc<Table> {
         let slot = self.slot(name);
@@ -463,11 +463,11 @@ impl Tables {
         {
             return described;
         }
-        self.describe_at_store(slot, name).await
+        self.describe_at_upstream(slot, name).await
     }
 
     /// The caller holds [`Slot::asking`].
-    async fn describe_at_store(&self, slot: &Slot, name: &str) -> Result<Described, TableError> {
+    async fn describe_at_upstream(&self, slot: &Slot, name: &str) -> Result<Described, TableError> {
         let asked = Instant::now();
         let mut body = b"{\"TableName\":".to_vec();
         stator_dax_codec::wire::write_string(&mut body, name);

@@ -3,7 +3,7 @@ use crate::entry::tests::{JSON, packed};
 use crate::store::MokaStore;
 use crate::{Generations, TableId};
 
-/// Of a write that the store executed later, perhaps only the table is known. Other nodes hold what the observer
+/// Of a write that the upstream executed later, perhaps only the table is known. Other nodes hold what the observer
 /// sends them.
 #[test]
 fn a_write_that_ends_after_its_table_was_dropped_is_told_as_unknown() {
@@ -57,7 +57,7 @@ async fn ten_thousand_misses_of_one_key_are_one_read() {
         let waiting = Arc::clone(&waiting);
         async move {
             let start = cache.start_fill(&table, &key, Instant::now());
-            // The store answers only when all have asked.
+            // The upstream answers only when all have asked.
             waiting.wait().await;
             match start {
                 FillStart::Lead(ticket) => {

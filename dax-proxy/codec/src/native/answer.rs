@@ -80,7 +80,7 @@ pub enum Attributes {
     Updated,
 }
 
-/// An answer of the store, or of the cache in its place, that cannot be read.
+/// An answer of the upstream, or of the cache in its place, that cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("an answer cannot be read")]
 pub(super) struct Unreadable;
@@ -130,7 +130,7 @@ pub fn encode_answer(
     match written {
         Ok(bytes) => Encoded { bytes, new_lists: ids.new },
         Err(Unreadable) => {
-            tracing::warn!("cannot parse the store's response");
+            tracing::warn!("cannot parse the upstream's response");
             let error = ApiError::internal("The answer cannot be read.");
             Encoded { bytes: encode_error(&error), new_lists: Vec::new() }
         }

@@ -1,9 +1,9 @@
-//! Expressions: clients send the syntax tree, the store reads text
+//! Expressions: clients send the syntax tree, the upstream reads text
 //! (docs/internals/dax-protocol.md, "Encoded expressions").
 //!
 //! All expressions of a request share placeholders, `#0` and `:0`, which replace those of the caller. The text is kept
-//! short, because the store limits its bytes, and the client has checked another text. A tree may say more than the
-//! store's grammar allows, such as a function with too many arguments. It is printed as it is, and the store refuses it
+//! short, because the upstream limits its bytes, and the client has checked another text. A tree may say more than the
+//! upstream's grammar allows, such as a function with too many arguments. It is printed as it is, and the upstream refuses it
 //! in its own words.
 
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ pub(super) fn read_projection(bytes: &[u8]) -> Read<Vec<DocumentPath>> {
     Ok(paths)
 }
 
-/// A path as the store reads it.
+/// A path as the upstream reads it.
 pub(super) fn print_path(path: &DocumentPath, placeholders: &mut Placeholders) -> String {
     let mut text = placeholders.name(path.attribute());
     for step in path.steps() {

@@ -36,7 +36,7 @@ impl<'l> Packer<'l> {
     }
 
     /// Returns the item's bytes and the id of its attribute list; `None` if it lacks a key attribute, or could not be
-    /// decoded again. Another store may allow deeper or larger values than DynamoDB.
+    /// decoded again. Another upstream may allow deeper or larger values than DynamoDB.
     pub fn pack(&mut self, schema: &KeySchema, item: &Item) -> Option<(Vec<u8>, ListId)> {
         let (key, values) = (key_bytes(schema, item)?, value_bytes(schema, item, &mut self.0));
         let mut reader = Reader::new(&values);

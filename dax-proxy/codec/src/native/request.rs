@@ -1,4 +1,4 @@
-//! Requests of clients: as typed reads for the caches, and as DynamoDB JSON for the store.
+//! Requests of clients: as typed reads for the caches, and as DynamoDB JSON for the upstream.
 
 mod batches;
 mod body;
@@ -142,7 +142,7 @@ impl DataRequest<'_> {
     /// Translates the request to DynamoDB JSON.
     ///
     /// # Errors
-    /// The answer for the client. It is in the store's words where the store would find the same error.
+    /// The answer for the client. It is in the upstream's words where the upstream would find the same error.
     pub fn translate(
         &self,
         schemas: &BTreeMap<String, KeySchema>,

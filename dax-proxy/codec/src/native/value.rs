@@ -21,7 +21,7 @@ pub(super) fn read_value(reader: &mut Reader<'_>) -> Read<AttributeValue> {
 }
 
 fn read_nested(reader: &mut Reader<'_>, depth: usize) -> Read<AttributeValue> {
-    // One level more than may be stored, so that the store can refuse a value that is just too deep.
+    // One level more than may be stored, so that the upstream can refuse a value that is just too deep.
     if depth > NESTING_LEVELS_MAX + 1 {
         return Err(ApiError::validation("Nesting Levels have exceeded supported limits").into());
     }

@@ -13,7 +13,7 @@ use stator_model::{ApiError, ErrorCode};
 /// Most members of one object. The largest request of the API has under 30.
 const MEMBERS_MAX: usize = 256;
 
-/// The members of an object, in their order. A name that comes twice is refused: if the proxy and the store differed
+/// The members of an object, in their order. A name that comes twice is refused: if the proxy and the upstream differed
 /// about which one counts, the cached key could be another than the written one.
 #[derive(Debug)]
 pub struct Members<'a> {
@@ -31,7 +31,7 @@ pub enum MembersError {
     WrongType,
 }
 
-/// A body that cannot be read is not sent to the store, because nobody knows what it would change.
+/// A body that cannot be read is not sent to the upstream, because nobody knows what it would change.
 impl From<MembersError> for ApiError {
     fn from(error: MembersError) -> Self {
         match error {
@@ -41,7 +41,7 @@ impl From<MembersError> for ApiError {
     }
 }
 
-/// Returns the store's refusal of a request that lacks the member `name`.
+/// Returns the upstream's refusal of a request that lacks the member `name`.
 fn missing(name: &str) -> ApiError {
     let mut path = name.to_owned();
     if let Some(first) = path.get_mut(..1) {
@@ -101,7 +101,7 @@ impl<'a> Members<'a> {
         self.members.iter().map(|(name, raw)| (name.as_ref(), raw.get()))
     }
 
-    /// Whether every member is one of `known`. Only the store understands others.
+    /// Whether every member is one of `known`. Only the upstream understands others.
     pub fn are_among(&self, known: &[&str]) -> bool {
         self.iter().all(|(name, raw)| raw == "null" || known.contains(&name))
     }
@@ -239,7 +239,7 @@ impl<'de: 'a, 'a, V: Deserialize<'de>> Deserialize<'de> for Object<'a, V> {
     }
 }
 
-/// A struct that must be written as an object. serde would also take an array of its fields, which the store refuses.
+/// A struct that must be written as an object. serde would also take an array of its fields, which the upstream refuses.
 pub(super) struct Record<T>(pub(super) T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Record<T> {

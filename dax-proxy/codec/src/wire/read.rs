@@ -16,7 +16,7 @@ use crate::read::{
     CapacityMode, Few, Projections, RawKey, ReadRequest, TableItems, TablePage, Target,
 };
 
-/// The members that the cache understands. The store answers a request with others.
+/// The members that the cache understands. The upstream answers a request with others.
 const OF_GET_ITEM: [&str; 6] = [
     "TableName",
     "Key",
@@ -45,7 +45,7 @@ struct BatchPart<'r> {
     expression_attribute_names: Option<&'r RawValue>,
 }
 
-/// Parses a GetItem, BatchGetItem, Query or Scan. `None`: only the store can answer it, or say what is wrong with it.
+/// Parses a GetItem, BatchGetItem, Query or Scan. `None`: only the upstream can answer it, or say what is wrong with it.
 ///
 /// # Errors
 /// The body is not an object, or names no table.
@@ -144,7 +144,7 @@ fn string_key(schema: &KeySchema, json: &[u8]) -> Option<PrimaryKey> {
     schema.key_of_values(partition_key, sort_key).ok().filter(|_| attributes.is_empty())
 }
 
-/// Returns `None` if the store refuses the projection, and `Some(None)` if the request has none.
+/// Returns `None` if the upstream refuses the projection, and `Some(None)` if the request has none.
 fn projection(
     [expression, names]: [Option<&str>; 2],
     projections: &Projections,
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_typed_only_if_the_store_reads_it_the_same_way() {
+    fn a_batch_is_typed_only_if_the_upstream_reads_it_the_same_way() {
         let is_typed = |json: &str| {
             let read =
                 parse_read(Operation::BatchGetItem, json.as_bytes(), &Projections::default());

@@ -1,4 +1,4 @@
-//! Operations on items. A hit is answered at once. Everything else is translated to DynamoDB JSON, which the store speaks.
+//! Operations on items. A hit is answered at once. Everything else is translated to DynamoDB JSON, which the upstream speaks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl NativeService {
             Trace::current().record_answer(StatusCode::OK, &mut None);
             return Ok(bytes);
         }
-        // Boxed, so that a hit does not copy the large future of a call to the store.
+        // Boxed, so that a hit does not copy the large future of a call to the upstream.
         Box::pin(async {
             let (call, shape) = self.call_of((&sender, now), operation, request, memory).await?;
             let answer = match (&read, operation) {
@@ -140,7 +140,7 @@ impl NativeService {
         }
     }
 
-    /// Sends a BatchWriteItem again until the store has left nothing unprocessed, because some clients cannot do that.
+    /// Sends a BatchWriteItem again until the upstream has left nothing unprocessed, because some clients cannot do that.
     async fn write_whole_batch(&self, call: Call) -> Result<Answer, Refusal> {
         let mut pauses = PAUSES.into_iter();
         let mut answer = self.clients.proxy.call(call.clone()).await;

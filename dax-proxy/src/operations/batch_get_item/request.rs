@@ -1,4 +1,4 @@
-//! The parts of a BatchGetItem request, and the store's answer by key.
+//! The parts of a BatchGetItem request, and the upstream's answer by key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) struct BatchKey {
 
 impl<'a> BatchRequest<'a> {
     /// Finds the tables, and decodes the keys. `body` is `asked` in JSON.
-    /// `None`: the store must say what is wrong with the request.
+    /// `None`: the upstream must say what is wrong with the request.
     pub(super) async fn read(
         proxy: &Proxy,
         asked: &'a ReadRequest<'_>,
@@ -59,7 +59,7 @@ impl<'a> BatchRequest<'a> {
         Ok(Some(request))
     }
 
-    /// The request for the primary; `None` if it would include strongly consistent tables, which only the store can read.
+    /// The request for the primary; `None` if it would include strongly consistent tables, which only the upstream can read.
     pub(super) fn fill_for_primary(&self, with_passed: bool) -> Option<Fill> {
         if with_passed && !self.passed.is_empty() {
             return None;
@@ -71,7 +71,7 @@ impl<'a> BatchRequest<'a> {
         Some(Fill { tables: tables.collect(), body: self.upstream_body(false, false)? })
     }
 
-    /// The request for the store; `None` if nothing is missing.
+    /// The request for the upstream; `None` if nothing is missing.
     pub(super) fn upstream_body(&self, strong_fills: bool, with_passed: bool) -> Option<Vec<u8>> {
         let mut tables = ObjectWriter::new();
         let mut any = false;
@@ -117,7 +117,7 @@ impl<'a> TablePart<'a> {
         for key in &asked.keys {
             let primary_key = key.decode(&table.key_schema)?;
             let cache_key = item_key(table.handle.id(), &primary_key);
-            // The store refuses duplicate keys.
+            // The upstream refuses duplicate keys.
             if !seen.insert(cache_key.clone()) {
                 return None;
             }
@@ -128,7 +128,7 @@ impl<'a> TablePart<'a> {
     }
 }
 
-/// The store's items of one table by key.
+/// The upstream's items of one table by key.
 pub(super) fn items_by_key(
     part: &TablePart<'_>,
     responses: &str,
@@ -148,7 +148,7 @@ pub(super) fn items_by_key(
     Some(by_key)
 }
 
-/// The keys of one table that the store has not processed.
+/// The keys of one table that the upstream has not processed.
 pub(super) fn unprocessed_of(
     part: &TablePart<'_>,
     unprocessed: &str,

@@ -57,11 +57,11 @@ async fn no_read_is_older_than_the_last_acknowledged_write() {
     let nodes = Nodes::start(NODES, Election::Lease).await;
     nodes.ready(&[0, 1, 2]).await;
     nodes.all_vouch().await;
-    // A write with an unknown outcome may be executed after the next one was acknowledged. The store of this test
+    // A write with an unknown outcome may be executed after the next one was acknowledged. The upstream of this test
     // refuses it then.
-    nodes.store.refuse_older_numbers();
-    // The store is slow, so that fills and writes overlap.
-    nodes.store.pace(Duration::from_millis(1));
+    nodes.upstream.refuse_older_numbers();
+    // The upstream is slow, so that fills and writes overlap.
+    nodes.upstream.pace(Duration::from_millis(1));
     let run = Arc::new(Run {
         nodes,
         acknowledged: Acknowledged::default(),

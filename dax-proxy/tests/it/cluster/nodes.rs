@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::links::{Link, Mode, TestLease};
 use crate::client::{cache_options, eventually, item, key, start};
-use crate::fake_store::{FakeStore, until};
+use crate::fake_upstream::{FakeUpstream, until};
 
 /// The first three bytes of loopback addresses that no other test uses. A UDP socket reserves them until this process ends.
 fn free_network() -> String {
@@ -51,7 +51,7 @@ pub(crate) struct Node {
 
 pub(crate) struct Nodes {
     pub(crate) nodes: Vec<Node>,
-    pub(crate) store: FakeStore,
+    pub(crate) upstream: FakeUpstream,
     pub(crate) election: Election,
     cache: CacheOptions,
     http: HttpClient,
@@ -84,7 +84,7 @@ impl Nodes {
 
     pub(crate) async fn start_with(count: usize, election: Election, cache: CacheOptions) -> Self {
         let tasks = TaskOwner::new("test");
-        let store = FakeStore::start().await;
+        let upstream = FakeUpstream::start().await;
         let lease = TestLease::new();
         // A stopped node gives its ports up and takes them again later. Meanwhile no other test may use them, so each
         // cluster has its own addresses.
@@ -111,7 +111,7 @@ impl Nodes {
             });
         }
         let http = HttpClient::new(ClientOptions::default(), &tasks);
-        let mut nodes = Self { nodes, store, election, cache, http, _tasks: tasks };
+        let mut nodes = Self { nodes, upstream, election, cache, http, _tasks: tasks };
         for node in 0..count {
             nodes.run(node).await;
         }
@@ -133,7 +133,7 @@ impl Nodes {
             })
             .collect();
         let options = Options {
-            upstream: self.store.url.parse().unwrap(),
+            upstream: self.upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
@@ -269,7 +269,7 @@ impl Nodes {
         until("vouchers", || self.nodes[0].lease.vouchers() == self.nodes.len() - 1).await;
     }
 
-    /// Waits until the node reads from the store. Without the API server, that takes as long as the lease lasts.
+    /// Waits until the node reads from the upstream. Without the API server, that takes as long as the lease lasts.
     pub(crate) async fn outside(&self, node: usize) {
         let is_outside = async || !self.serves_hits(node).await;
         eventually(&format!("the end of hits at node {node}"), is_outside).await;

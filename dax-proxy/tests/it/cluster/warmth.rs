@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::links::Mode;
 use super::nodes::{Election, Nodes};
 use crate::client::{eventually, item, key, query};
-use crate::fake_store::until;
+use crate::fake_upstream::until;
 
 #[tokio::test]
 async fn a_cluster_fetches_an_item_once() {
@@ -14,7 +14,7 @@ async fn a_cluster_fetches_an_item_once() {
     for first in 0..3 {
         let [single, one, two] = ["a", "b", "c"].map(|pk| format!("{pk}{first}"));
         for pk in [&single, &one] {
-            cluster.store.put("orders", item(pk, "1"));
+            cluster.upstream.put("orders", item(pk, "1"));
         }
         let batch = json!({"RequestItems": {"orders": {"Keys": [key(&one), key(&two)]}}});
         for node in (first..3).chain(0..first) {
@@ -23,7 +23,7 @@ async fn a_cluster_fetches_an_item_once() {
             assert_eq!(read.body["Responses"]["orders"], json!([item(&one, "1")]));
         }
     }
-    assert_eq!((cluster.store.count("GetItem"), cluster.store.count("BatchGetItem")), (3, 3));
+    assert_eq!((cluster.upstream.count("GetItem"), cluster.upstream.count("BatchGetItem")), (3, 3));
 }
 
 #[tokio::test]
@@ -39,7 +39,7 @@ async fn a_rolling_restart_keeps_items_and_pages() {
                 assert_eq!(cluster.try_call(node, operation, body).await.unwrap().status, 200);
             }
         }
-        (cluster.store.count("BatchGetItem"), cluster.store.count("Query"))
+        (cluster.upstream.count("BatchGetItem"), cluster.upstream.count("Query"))
     };
     let fetched = read(&cluster).await;
     for node in 0..3 {

@@ -99,9 +99,9 @@ async fn a_native_caller_of_another_key_is_answered_by_the_cluster() {
 
 #[tokio::test]
 async fn a_native_caller_of_another_key_outlives_the_cache_node() {
-    let store = FakeStore::start().await;
-    store.put("orders", item("a", "1"));
-    let node = lone_node(&store, reserved_address()).await;
+    let upstream = FakeUpstream::start().await;
+    upstream.put("orders", item("a", "1"));
+    let node = lone_node(&upstream, reserved_address()).await;
     let address = node.address;
     let sidecar = Sidecar::start(format!("http://{address}")).await;
     let mut client = Client::connect(sidecar.running.address, PREAMBLES[0]).await;
@@ -111,12 +111,12 @@ async fn a_native_caller_of_another_key_outlives_the_cache_node() {
     node.shutdown(Duration::from_secs(5)).await;
     let restart = async {
         sidecar.reaches("stator_dax_sidecar_passed_total", 2).await;
-        lone_node(&store, address).await
+        lone_node(&upstream, address).await
     };
     let (again, node) = tokio::join!(client.ask(GET), restart);
     assert_eq!(again, read, "a restart is hidden");
     node.shutdown(Duration::from_secs(5)).await;
     assert_ne!(client.ask(GET).await[0], NO_ERROR);
-    let _node = lone_node(&store, address).await;
+    let _node = lone_node(&upstream, address).await;
     assert_eq!(client.ask(GET).await, read);
 }

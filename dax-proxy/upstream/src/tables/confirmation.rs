@@ -1,7 +1,7 @@
 //! Confirms that a name still refers to the table whose entries the caches hold.
 //!
 //! Access rules are looked up by name. If a table is recreated, the new table's rules must not grant access to the old table's
-//! entries. So rules apply to a table only if the store has returned its id after the rules arrived.
+//! entries. So rules apply to a table only if the upstream has returned its id after the rules arrived.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use tokio::time::Instant;
 use super::{Slot, Table, Tables};
 
 impl Tables {
-    /// Returns the table that had `name` at `since` or later. Asks the store if necessary, and forgets an earlier table of that name.
+    /// Returns the table that had `name` at `since` or later. Asks the upstream if necessary, and forgets an earlier table of that name.
     ///
-    /// `None`: there is no such table, or the store does not answer.
+    /// `None`: there is no such table, or the upstream does not answer.
     pub async fn confirm(self: &Arc<Self>, name: &str, since: Instant) -> Option<Arc<Table>> {
         self.get(name, Instant::now()).await.ok()?;
         let slot = self.slot(name);
-        // Check before locking: a refresh may hold the lock throughout an outage of the store, and hits must not wait for it.
+        // Check before locking: a refresh may hold the lock throughout an outage of the upstream, and hits must not wait for it.
         if let Some(table) = slot.confirmed_table(since) {
             return Some(table);
         }
@@ -25,7 +25,7 @@ impl Tables {
         if let Some(table) = slot.confirmed_table(since) {
             return Some(table);
         }
-        let described = self.describe_at_store(&slot, name).await;
+        let described = self.describe_at_upstream(&slot, name).await;
         drop(asking);
         if described.as_ref().is_err_and(super::TableError::says_there_is_none) {
             self.forget(name);

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use stator_dax_cache::TableId;
 use stator_model::{KeyAttribute, KeySchema, ScalarType};
 
-use crate::StoreAnswer;
+use crate::UpstreamAnswer;
 
 pub struct Described {
     pub id: TableId,
@@ -14,7 +14,7 @@ pub struct Described {
 
 impl Described {
     /// `None` for an error, and for an answer without a key schema.
-    pub(super) fn parse(answer: &StoreAnswer) -> Option<Self> {
+    pub(super) fn parse(answer: &UpstreamAnswer) -> Option<Self> {
         if !answer.is_success() {
             return None;
         }

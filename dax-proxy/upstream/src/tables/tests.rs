@@ -1,4 +1,4 @@
-//! Tests when the store is asked for a table, and what happens when its answer changes. The store is a socket that
+//! Tests when the upstream is asked for a table, and what happens when its answer changes. The upstream is a socket that
 //! answers `DescribeTable` with the identity that the test has set.
 
 use std::path::PathBuf;
@@ -16,9 +16,9 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::{Endpoints, OwnKey, UpstreamOptions};
 
-struct Store {
+struct TestUpstream {
     tables: Arc<Tables>,
-    /// `None`: the store has no such table.
+    /// `None`: the upstream has no such table.
     identity: Arc<Mutex<Option<&'static str>>>,
     asked: Arc<Mutex<usize>>,
     tasks: TaskOwner,
@@ -26,10 +26,10 @@ struct Store {
 
 const FIRST: &str = "00000000-0000-4000-8000-000000000001";
 const SECOND: &str = "00000000-0000-4000-8000-000000000002";
-/// In place of an identity: the store refuses to answer.
+/// In place of an identity: the upstream refuses to answer.
 const THROTTLED: &str = "throttled";
 
-async fn store() -> Store {
+async fn upstream() -> TestUpstream {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
     let tasks = TaskOwner::new("test");
@@ -47,7 +47,7 @@ async fn store() -> Store {
         *response.status_mut() = StatusCode::from_u16(status).unwrap();
         async move { response }
     };
-    serve(listener, ServerOptions::new("store"), handler, &tasks);
+    serve(listener, ServerOptions::new("upstream"), handler, &tasks);
     let options = UpstreamOptions {
         endpoints: Arc::new(Endpoints::new(endpoint, Vec::new())),
         key: OwnKey::fixed(AccessKey::new("a", "b"), "us-east-1"),
@@ -56,7 +56,7 @@ async fn store() -> Store {
     let upstream =
         Upstream::new(options, Arc::new(SystemWallClock), &mut Registry::default(), &tasks)
             .unwrap();
-    Store { tables: Tables::new(Arc::new(upstream), tasks.clone()), identity, asked, tasks }
+    TestUpstream { tables: Tables::new(Arc::new(upstream), tasks.clone()), identity, asked, tasks }
 }
 
 fn describe(id: &str) -> String {
@@ -70,40 +70,40 @@ fn describe(id: &str) -> String {
 
 #[tokio::test]
 async fn a_table_is_known_by_its_id_and_key_and_asked_for_once() {
-    let store = store().await;
+    let upstream = upstream().await;
     let now = Instant::now();
-    let table = store.tables.get("t", now).await.unwrap();
+    let table = upstream.tables.get("t", now).await.unwrap();
     assert_eq!(table.handle.id(), TableId::from_text(FIRST));
     assert_eq!(table.key_schema.partition_key.name, "a");
     let sort_key = table.key_schema.sort_key.as_ref().unwrap();
     assert_eq!((sort_key.name.as_str(), sort_key.scalar_type), ("b", ScalarType::N));
-    store.tables.get("t", now + REFRESH_AFTER / 2).await.unwrap();
-    assert_eq!(*store.asked.lock(), 1);
+    upstream.tables.get("t", now + REFRESH_AFTER / 2).await.unwrap();
+    assert_eq!(*upstream.asked.lock(), 1);
     assert!(table.may_store());
 }
 
 #[tokio::test]
 async fn an_old_table_is_used_while_one_request_asks_again() {
-    let store = store().await;
-    let first = store.tables.get("t", Instant::now()).await.unwrap();
-    *store.identity.lock() = Some(SECOND);
+    let upstream = upstream().await;
+    let first = upstream.tables.get("t", Instant::now()).await.unwrap();
+    *upstream.identity.lock() = Some(SECOND);
     let later = Instant::now() + REFRESH_AFTER;
-    let used = store.tables.get("t", later).await.unwrap();
+    let used = upstream.tables.get("t", later).await.unwrap();
     assert_eq!(used.handle.id(), first.handle.id());
-    // A task of its own asks the store: wait until it has done so.
-    while store.tables.current("t").unwrap().handle.id() == first.handle.id() {
+    // A task of its own asks the upstream: wait until it has done so.
+    while upstream.tables.current("t").unwrap().handle.id() == first.handle.id() {
         tokio::task::yield_now().await;
     }
-    assert_eq!(*store.asked.lock(), 2);
+    assert_eq!(*upstream.asked.lock(), 2);
 }
 
 #[tokio::test]
 async fn nothing_of_a_new_identity_is_stored_while_someone_uses_the_old_one() {
-    let store = store().await;
-    let old = store.tables.get("t", Instant::now()).await.unwrap();
-    *store.identity.lock() = Some(SECOND);
+    let upstream = upstream().await;
+    let old = upstream.tables.get("t", Instant::now()).await.unwrap();
+    *upstream.identity.lock() = Some(SECOND);
     let much_later = Instant::now() + USE_AT_MOST;
-    let new = store.tables.get("t", much_later).await.unwrap();
+    let new = upstream.tables.get("t", much_later).await.unwrap();
     assert_ne!(new.handle.id(), old.handle.id());
     assert!(!new.may_store());
     drop(old);
@@ -112,98 +112,98 @@ async fn nothing_of_a_new_identity_is_stored_while_someone_uses_the_old_one() {
 
 #[tokio::test]
 async fn the_same_identity_asked_again_may_store_at_once() {
-    let store = store().await;
-    let old = store.tables.get("t", Instant::now()).await.unwrap();
-    store.tables.forget("t");
-    let new = store.tables.get("t", Instant::now()).await.unwrap();
+    let upstream = upstream().await;
+    let old = upstream.tables.get("t", Instant::now()).await.unwrap();
+    upstream.tables.forget("t");
+    let new = upstream.tables.get("t", Instant::now()).await.unwrap();
     assert_eq!(new.handle.id(), old.handle.id());
     assert!(new.may_store());
-    assert_eq!(*store.asked.lock(), 2);
+    assert_eq!(*upstream.asked.lock(), 2);
 }
 
 #[tokio::test]
 async fn a_table_that_has_gone_is_forgotten_and_so_is_its_name() {
-    let store = store().await;
-    let table = store.tables.get("t", Instant::now()).await.unwrap();
+    let upstream = upstream().await;
+    let table = upstream.tables.get("t", Instant::now()).await.unwrap();
     let generation = table.handle.generation();
     drop(table);
-    *store.identity.lock() = None;
-    let gone = store.tables.get("t", Instant::now() + USE_AT_MOST).await;
+    *upstream.identity.lock() = None;
+    let gone = upstream.tables.get("t", Instant::now() + USE_AT_MOST).await;
     assert!(matches!(gone, Err(TableError::Refused(_))));
-    assert!(store.tables.names.read().is_empty());
-    *store.identity.lock() = Some(FIRST);
-    let again = store.tables.get("t", Instant::now()).await.unwrap();
+    assert!(upstream.tables.names.read().is_empty());
+    *upstream.identity.lock() = Some(FIRST);
+    let again = upstream.tables.get("t", Instant::now()).await.unwrap();
     assert_ne!(again.handle.generation(), generation, "what was held is dropped");
 }
 
 #[tokio::test]
-async fn a_table_is_used_on_while_the_store_refuses_to_say_what_it_is() {
-    let store = store().await;
+async fn a_table_is_used_on_while_the_upstream_refuses_to_say_what_it_is() {
+    let upstream = upstream().await;
     let now = Instant::now();
-    let table = store.tables.get("t", now).await.unwrap();
-    *store.identity.lock() = Some(THROTTLED);
-    let refused = store.tables.ask("t", now + REFRESH_AFTER).await;
+    let table = upstream.tables.get("t", now).await.unwrap();
+    *upstream.identity.lock() = Some(THROTTLED);
+    let refused = upstream.tables.ask("t", now + REFRESH_AFTER).await;
     let Err(TableError::Refused(answer)) = refused else { panic!("{refused:?}") };
     assert!(answer.is_error(ErrorCode::ThrottlingException));
-    let used = store.tables.get("t", now + REFRESH_AFTER / 2).await;
+    let used = upstream.tables.get("t", now + REFRESH_AFTER / 2).await;
     assert_eq!(
         used.unwrap().handle.generation(),
         table.handle.generation(),
         "what is held of it is held on"
     );
     // Not for ever, because it may be another table by then.
-    let much_later = store.tables.get("t", now + USE_AT_MOST).await;
+    let much_later = upstream.tables.get("t", now + USE_AT_MOST).await;
     assert!(matches!(much_later, Err(TableError::Refused(_))));
-    assert!(store.tables.current("t").is_none());
+    assert!(upstream.tables.current("t").is_none());
 }
 
 #[tokio::test]
-async fn an_unreachable_store_is_told_apart_from_a_missing_table() {
-    let store = store().await;
-    store.tables.get("t", Instant::now()).await.unwrap();
-    store.tasks.clone().shutdown(Duration::from_secs(5)).await;
-    let unreachable = store.tables.get("other", Instant::now()).await;
+async fn an_unreachable_upstream_is_told_apart_from_a_missing_table() {
+    let upstream = upstream().await;
+    upstream.tables.get("t", Instant::now()).await.unwrap();
+    upstream.tasks.clone().shutdown(Duration::from_secs(5)).await;
+    let unreachable = upstream.tables.get("other", Instant::now()).await;
     assert!(matches!(unreachable, Err(TableError::Unreachable(_))));
-    let known = store.tables.get("t", Instant::now()).await;
+    let known = upstream.tables.get("t", Instant::now()).await;
     assert!(known.is_ok(), "what is known is used on");
 }
 
 /// A table may be used by its name and by its ARN.
 #[tokio::test]
 async fn what_is_forgotten_under_one_name_is_forgotten_under_all() {
-    let store = store().await;
+    let upstream = upstream().await;
     let now = Instant::now();
     let generation = async || {
-        let table = store.tables.get("arn:t", now).await.unwrap();
+        let table = upstream.tables.get("arn:t", now).await.unwrap();
         table.handle.generation()
     };
-    store.tables.get("t", now).await.unwrap();
+    upstream.tables.get("t", now).await.unwrap();
     let before = generation().await;
-    store.tables.forget("t");
-    assert!(store.tables.current("arn:t").is_none());
+    upstream.tables.forget("t");
+    assert!(upstream.tables.current("arn:t").is_none());
     let after = generation().await;
     assert_ne!(after, before);
     // If one name stands for another table, so does the other.
-    *store.identity.lock() = Some(SECOND);
-    store.tables.get("t", now + USE_AT_MOST).await.unwrap();
-    assert!(store.tables.current("arn:t").is_none());
+    *upstream.identity.lock() = Some(SECOND);
+    upstream.tables.get("t", now + USE_AT_MOST).await.unwrap();
+    assert!(upstream.tables.current("arn:t").is_none());
 }
 
 #[tokio::test]
 async fn a_doubted_table_is_used_on_and_asked_for_again_once_a_second() {
-    let store = store().await;
+    let upstream = upstream().await;
     let now = Instant::now();
-    let table = store.tables.get("t", now).await.unwrap();
+    let table = upstream.tables.get("t", now).await.unwrap();
     let (id, generation) = (table.handle.id(), table.handle.generation());
-    store.tables.doubt_id(id);
+    upstream.tables.doubt_id(id);
     assert_ne!(table.handle.generation(), generation, "what was held");
-    store.tables.get("t", now).await.unwrap();
-    assert_eq!(*store.asked.lock(), 1);
-    *store.identity.lock() = Some(SECOND);
-    let used = store.tables.get("t", now + REFRESH_PAUSE).await.unwrap();
+    upstream.tables.get("t", now).await.unwrap();
+    assert_eq!(*upstream.asked.lock(), 1);
+    *upstream.identity.lock() = Some(SECOND);
+    let used = upstream.tables.get("t", now + REFRESH_PAUSE).await.unwrap();
     assert_eq!(used.handle.id(), id);
-    while store.tables.current("t").unwrap().handle.id() == id {
+    while upstream.tables.current("t").unwrap().handle.id() == id {
         tokio::task::yield_now().await;
     }
-    assert_eq!(*store.asked.lock(), 2);
+    assert_eq!(*upstream.asked.lock(), 2);
 }

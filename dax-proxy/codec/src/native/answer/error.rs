@@ -96,7 +96,7 @@ struct Reason<'a> {
     item: Option<&'a RawValue>,
 }
 
-/// An error that the store, or another part of the proxy, has answered.
+/// An error that the upstream, or another part of the proxy, has answered.
 pub(super) fn encode_refusal(
     shape: Option<&Shape>,
     status: StatusCode,

@@ -1,4 +1,4 @@
-//! Sends a BatchWriteItem in parts until the store has processed all of it.
+//! Sends a BatchWriteItem in parts until the upstream has processed all of it.
 //!
 //! Two clients rebuild unprocessed puts wrongly (docs/internals/dax-protocol.md, "Batch and transaction responses"), so
 //! they never see any. They get one answer, with the capacity that all parts have consumed.

@@ -57,11 +57,11 @@ impl Body {
         Ok(())
     }
 
-    /// A projection. The store is asked for the top-level attributes of its paths. If it cut out list elements, the
+    /// A projection. The upstream is asked for the top-level attributes of its paths. If it cut out list elements, the
     /// rest would move up, and nobody could tell which element is which.
     ///
     /// # Errors
-    /// What the store would say about the whole paths.
+    /// What the upstream would say about the whole paths.
     pub(super) fn projection(&mut self, tree: Option<&[u8]>) -> Read<Paths> {
         let Some(tree) = tree else { return Ok(None) };
         let paths = read_projection(tree)?;
@@ -103,7 +103,7 @@ impl Body {
     }
 }
 
-/// Returns the projection of `paths`, in their order, or what the store would say about them.
+/// Returns the projection of `paths`, in their order, or what the upstream would say about them.
 pub(super) fn checked_projection(paths: &[DocumentPath]) -> Read<ProjectionExpression> {
     let mut placeholders = Placeholders::default();
     let texts: Vec<_> = paths.iter().map(|path| print_path(path, &mut placeholders)).collect();

@@ -47,7 +47,7 @@ impl DataRequest<'_> {
 
     fn batch_parts(&self, projections: &Projections) -> Read<Few<TableItems<'_>>> {
         let (mut parts, mut room) = (Few::new(), BATCH_KEYS_MAX);
-        let is_not_cached = || unreadable("the store must answer it");
+        let is_not_cached = || unreadable("the upstream must answer it");
         self.argument(0).entries(|reader| {
             let table = reader.text()?;
             if reader.array_of()? != 3 || reader.flag()? || parts.len() == BATCH_KEYS_MAX {

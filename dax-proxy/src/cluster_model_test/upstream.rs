@@ -24,7 +24,7 @@ pub(super) type Version = Option<u64>;
 const SLOWEST: Duration = Duration::from_millis(700);
 
 /// One table, `orders`, whose items have a number in `v`.
-pub(super) struct Store {
+pub(super) struct ModelUpstream {
     random: Arc<SeededRandom>,
     /// Executes a request even if its sender has died.
     tasks: TaskOwner,
@@ -32,14 +32,14 @@ pub(super) struct Store {
     history: Mutex<BTreeMap<String, Vec<(Version, Instant)>>>,
 }
 
-/// The connection of one process to the store.
-pub(super) struct StoreLink {
-    pub(super) store: Arc<Store>,
+/// The connection of one process to the upstream.
+pub(super) struct UpstreamLink {
+    pub(super) upstream: Arc<ModelUpstream>,
     /// Whether the process lives.
     pub(super) lives: Arc<AtomicBool>,
 }
 
-impl Store {
+impl ModelUpstream {
     pub(super) fn new(random: Arc<SeededRandom>, tasks: TaskOwner) -> Arc<Self> {
         Arc::new(Self { random, tasks, history: Mutex::default() })
     }
@@ -126,33 +126,33 @@ impl Store {
     }
 }
 
-impl Exchange for StoreLink {
+impl Exchange for UpstreamLink {
     fn exchange(
         &self,
         request: Request<Bytes>,
         _: Instant,
     ) -> BoxFuture<'_, Result<Response<Bytes>, ClientError>> {
         Box::pin(async move {
-            let random = &self.store.random;
-            let lost = || Err(ClientError::Lost("the store's answer".into()));
+            let random = &self.upstream.random;
+            let lost = || Err(ClientError::Lost("the upstream's answer".into()));
             let chance = random.below(100);
             if chance == 0 || !self.lives.load(Ordering::Relaxed) {
-                return Err(ClientError::NotSent("the store's connection".into()));
+                return Err(ClientError::NotSent("the upstream's connection".into()));
             }
             let (there, back) = (way(random), way(random));
             let (sender, answer) = oneshot::channel();
-            let store = Arc::clone(&self.store);
-            self.store.tasks.spawn_background("request", async move {
+            let upstream = Arc::clone(&self.upstream);
+            self.upstream.tasks.spawn_background("request", async move {
                 sleep(there).await;
                 let target = request.headers()["x-amz-target"].to_str().unwrap();
                 let operation = target.split_once('.').unwrap().1;
                 let body = serde_json::from_slice(request.body()).unwrap();
-                let answer = store.execute(operation, &body).to_string();
+                let answer = upstream.execute(operation, &body).to_string();
                 sleep(back).await;
                 drop(sender.send(answer));
             });
             if chance == 1 {
-                // The caller gives up, before the store has executed the request or after.
+                // The caller gives up, before the upstream has executed the request or after.
                 sleep((there + back) / 2).await;
                 return lost();
             }

@@ -1,4 +1,4 @@
-//! A store with the few operations that the proxy sends, whose delays and losses a test sets.
+//! An upstream with the few operations that the proxy sends, whose delays and losses a test sets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -30,11 +30,11 @@ const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 
 /// What happens to the next request of an operation.
 pub(crate) enum Behaviour {
-    /// The store executes it, and the answer waits for the gate.
+    /// The upstream executes it, and the answer waits for the gate.
     HoldReply(Arc<Gate>),
-    /// The store gives this answer, and does not execute it.
+    /// The upstream gives this answer, and does not execute it.
     Answer(u16, Value),
-    /// The store executes it, and breaks the connection instead of answering.
+    /// The upstream executes it, and breaks the connection instead of answering.
     LoseReply,
 }
 
@@ -73,8 +73,8 @@ pub(crate) struct Seen {
     pub(crate) headers: HeaderMap,
 }
 
-/// The store. Every table has the partition key `pk` of type S.
-pub(crate) struct FakeStore {
+/// The upstream. Every table has the partition key `pk` of type S.
+pub(crate) struct FakeUpstream {
     pub(crate) url: String,
     state: Arc<State>,
     address: SocketAddr,
@@ -103,17 +103,17 @@ struct Table {
 
 type Answer = (u16, Value);
 
-impl FakeStore {
+impl FakeUpstream {
     pub(crate) async fn start() -> Self {
         Self::start_with(ANY_PORT, None, None).await
     }
 
-    /// A store whose address no other test takes while it is stopped.
+    /// An upstream whose address no other test takes while it is stopped.
     pub(crate) async fn start_stoppable() -> Self {
         Self::start_with(reserved_address(), None, None).await
     }
 
-    /// A store like Amazon's endpoint: under TLS, for `localhost`, and only for requests signed correctly for its
+    /// An upstream like Amazon's endpoint: under TLS, for `localhost`, and only for requests signed correctly for its
     /// Region.
     pub(crate) async fn start_guarded(
         certificate: &Path,
@@ -137,9 +137,9 @@ impl FakeStore {
         };
         let state = Arc::new(State { guard, ..State::default() });
         let tasks = Mutex::new(state.serve(listener, tls));
-        let store = Self { url, state, address, tasks };
-        store.create_table("orders", "00000000-0000-4000-8000-000000000001");
-        store
+        let upstream = Self { url, state, address, tasks };
+        upstream.create_table("orders", "00000000-0000-4000-8000-000000000001");
+        upstream
     }
 
     pub(crate) fn create_table(&self, name: &str, id: &str) {
@@ -165,7 +165,7 @@ impl FakeStore {
         tables.get(table)?.items.get(pk).cloned()
     }
 
-    /// From now on the store refuses a put whose number is not higher than that of the item, as if each put had a
+    /// From now on the upstream refuses a put whose number is not higher than that of the item, as if each put had a
     /// condition.
     pub(crate) fn refuse_older_numbers(&self) {
         self.state.forward_only.store(true, Ordering::Relaxed);
@@ -220,13 +220,13 @@ impl State {
         listener: TcpListener,
         tls: Option<ReloadingServerConfig>,
     ) -> TaskOwner {
-        let tasks = TaskOwner::new("fake store");
+        let tasks = TaskOwner::new("fake upstream");
         let shared = Arc::clone(self);
         let handler = move |request| {
             let state = Arc::clone(&shared);
             async move { state.handle(request).await }
         };
-        let options = ServerOptions { tls, ..ServerOptions::new("fake store") };
+        let options = ServerOptions { tls, ..ServerOptions::new("fake upstream") };
         serve(listener, options, handler, &tasks);
         tasks
     }
@@ -370,7 +370,7 @@ impl Table {
                 }
                 (200, page)
             }
-            other => panic!("the fake store does not know {other}"),
+            other => panic!("the fake upstream does not know {other}"),
         }
     }
 
