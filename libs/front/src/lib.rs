@@ -12,11 +12,13 @@
 //! A call of another AWS service ([`OtherProtocol`]) goes to [`Front::read_other_call`] instead.
 //! The crate knows neither tables nor what an operation does.
 
+mod cors;
 mod cost;
 mod invocation;
 mod other_services;
 mod request;
 mod response;
+mod shortcut;
 
 use http::HeaderMap;
 
@@ -25,11 +27,13 @@ use stator_kit::rng::SharedRandom;
 use stator_kit::trace::Trace;
 use stator_model::Operation;
 
+pub use self::cors::share_with_any_origin;
 pub use self::cost::{REQUEST_COPIES, reserve_for_json, throttled};
 pub use self::invocation::{Invocation, REPEATED, REPEATED_HEADER};
 pub use self::other_services::{OtherCall, OtherProtocol, query_refusal};
 pub use self::request::{ApiCall, Received, content_type, decompressed, operation, read_request};
 pub use self::response::ApiAnswer;
+pub use self::shortcut::plain_operation;
 
 /// Writes answers, for all requests of a service.
 pub struct Front {

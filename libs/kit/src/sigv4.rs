@@ -10,6 +10,7 @@ mod authorization;
 mod canonical;
 mod detached;
 mod key;
+mod precedent;
 mod signer;
 mod timestamp;
 mod verifier;
@@ -24,6 +25,7 @@ use crate::text::trimmed;
 pub use authorization::{claimed_key_id, claimed_region, signs_header, wrong_region};
 pub use detached::{Detached, DetachedSignature, sign_detached};
 pub use key::SigningSecret;
+pub use precedent::Precedent;
 pub use signer::{SignError, Signer, sign};
 pub use verifier::{FoundKey, Keys, VerifierOptions};
 

@@ -117,6 +117,12 @@ impl Drop for Active {
     }
 }
 
+/// Whether a log filter asks for the traces of requests.
+#[must_use]
+pub fn is_enabled() -> bool {
+    !request_span(None).is_disabled()
+}
+
 /// Records the first table of the current request.
 pub fn record_table(name: &str) {
     if let Some(active) = Trace::current().0

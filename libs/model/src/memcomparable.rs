@@ -35,16 +35,19 @@ pub fn encode(value: &AttributeValue, out: &mut Vec<u8>) {
             out.push(TAG_N);
             number.to_sort_key(out);
         }
-        AttributeValue::S(text) => {
-            out.push(TAG_S);
-            encode_bytes(text.as_bytes(), out);
-        }
+        AttributeValue::S(text) => encode_text(text, out),
         AttributeValue::B(bytes) => {
             out.push(TAG_B);
             encode_bytes(bytes, out);
         }
         other => panic!("a key attribute cannot have the type {}", other.type_name()),
     }
+}
+
+/// Appends the encoding of the string `text`, as [`encode`] does.
+pub fn encode_text(text: &str, out: &mut Vec<u8>) {
+    out.push(TAG_S);
+    encode_bytes(text.as_bytes(), out);
 }
 
 /// Reads the encoded value at the start of `bytes`, and returns it with the length of its encoding. `None` for bytes

@@ -15,12 +15,7 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{
-    ACCEPT, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderMap, HeaderValue,
-    LOCATION, ORIGIN,
-};
+use http::header::{ACCEPT, HOST, HeaderMap, HeaderValue, LOCATION, ORIGIN};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -32,7 +27,7 @@ use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_front::{
     ApiCall, Front, Invocation, OtherCall, OtherProtocol, REPEATED, REPEATED_HEADER, Received,
-    decompressed, operation, read_request, throttled,
+    decompressed, operation, read_request, share_with_any_origin, throttled,
 };
 use stator_kit::http::{AMZ_JSON, Peer};
 use stator_kit::memory::{Budget, Reservation};
@@ -47,11 +42,6 @@ use super::guard::Guard;
 use super::lag::CatalogLag;
 use super::memory::is_large_read;
 pub use super::metrics::ApiMetrics;
-
-/// Headers of an answer that a browser shows to the program that has called.
-const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
-    "x-amzn-RequestId,x-amzn-ErrorType,x-amzn-ErrorMessage,Date,x-amz-retry-after",
-);
 
 /// A request to the admin API has at most 64 KiB.
 const ADMIN_REQUEST_BYTES: usize = 64 * 1024;
@@ -161,16 +151,14 @@ impl Api {
                 let text = format!("healthy: {} ", host(&parts).unwrap_or_default());
                 self.front.text(StatusCode::OK, text)
             }
-            (&Method::OPTIONS, _) if may_share => return self.preflight(&parts.headers),
+            (&Method::OPTIONS, _) if may_share => return self.front.preflight(&parts.headers),
             _ => match self.beside_dynamodb(&parts, body).await {
                 Some(response) => return response,
                 None => self.front.not_found(),
             },
         };
         if may_share {
-            let headers = response.headers_mut();
-            headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
-            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
+            share_with_any_origin(response.headers_mut());
         }
         response
     }
@@ -371,24 +359,6 @@ impl Api {
             (Some(region), Some(others)) => others.database(region).await.map(Cow::Owned),
             _ => self.guard.database().map(Cow::Borrowed),
         }
-    }
-
-    /// Answers a browser that asks whether a page of another site may call.
-    fn preflight(&self, asked: &HeaderMap) -> Response<Full<Bytes>> {
-        let mut response = self.front.text(StatusCode::OK, "");
-        let headers = response.headers_mut();
-        headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
-        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED_HEADERS);
-        headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("172800"));
-        for (ask, answer) in [
-            (ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_ALLOW_HEADERS),
-            (ACCESS_CONTROL_REQUEST_METHOD, ACCESS_CONTROL_ALLOW_METHODS),
-        ] {
-            if let Some(value) = asked.get(ask) {
-                headers.insert(answer, value.clone());
-            }
-        }
-        response
     }
 }
 

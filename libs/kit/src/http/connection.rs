@@ -14,6 +14,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+use std::task::ready;
 use std::task::{Poll, Waker};
 
 use futures::FutureExt as _;
@@ -28,6 +29,7 @@ use hyper::service::service_fn;
 use parking_lot::Mutex;
 
 use super::own_wakes::OwnWakes;
+use super::shortcut::Turns;
 
 /// `DynamoDB` sends this header to HTTP/1.1 clients, too, although keeping the connection is their default.
 const KEEP_ALIVE: HeaderValue = HeaderValue::from_static("keep-alive");
@@ -148,6 +150,15 @@ pub(super) struct Registered {
     state: Arc<ConnectionState>,
 }
 
+impl Registered {
+    /// Records that the connection is in use now.
+    fn touch(&self) {
+        self.state
+            .last_active_tick
+            .store(self.connections.tick.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+}
+
 impl Drop for Registered {
     fn drop(&mut self) {
         self.connections.open.lock().by_id.remove(&self.id);
@@ -167,9 +178,8 @@ impl<'a> InHandler<'a> {
 
 impl Drop for InHandler<'_> {
     fn drop(&mut self) {
-        let Registered { connections, state, .. } = self.0;
-        state.last_active_tick.store(connections.tick.load(Ordering::Relaxed), Ordering::Relaxed);
-        state.in_handler.store(false, Ordering::Release);
+        self.0.touch();
+        self.0.state.in_handler.store(false, Ordering::Release);
     }
 }
 
@@ -187,7 +197,8 @@ pub(super) async fn drive<I, H, F, B>(
     io: I,
     registered: Registered,
     handler: &H,
-) -> Result<(), hyper::Error>
+    turns: &impl Turns,
+) -> Result<(), Box<dyn Error + Send + Sync>>
 where
     I: Read + Write + Unpin,
     H: Fn(Request<Incoming>) -> F,
@@ -209,6 +220,7 @@ where
                 response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_MILLIS);
             }
             drop(busy);
+            turns.handled();
             Ok::<_, Infallible>(response)
         })
     });
@@ -223,15 +235,27 @@ where
             own_waker.clone_from(cx.waker());
             state.waker.register(&own_waker);
         }
-        match state.verdict.load(Ordering::Acquire) {
-            VERDICT_DROP => return Poll::Ready(Ok(())),
-            VERDICT_CLOSE if !told_to_close => {
-                told_to_close = true;
+        let verdict = state.verdict.load(Ordering::Acquire);
+        if verdict == VERDICT_DROP {
+            return Poll::Ready(Ok(()));
+        }
+        loop {
+            ready!(turns.poll_own(cx, verdict == VERDICT_CLOSE, || registered.touch()))?;
+            // A request that has arrived is served before the connection closes.
+            if verdict == VERDICT_CLOSE && !told_to_close && turns.has_input() {
+                let polled = own_wakes.poll(cx, |cx| connection.as_mut().poll(cx));
+                if polled?.is_ready() {
+                    return Poll::Ready(Ok(()));
+                }
+            }
+            if verdict == VERDICT_CLOSE && !std::mem::replace(&mut told_to_close, true) {
                 connection.as_mut().graceful_shutdown();
             }
-            _ => {}
+            let polled = own_wakes.poll(cx, |cx| connection.as_mut().poll(cx))?;
+            if polled.is_ready() || !turns.has_turn() {
+                return polled.map(Ok);
+            }
         }
-        own_wakes.poll(cx, |cx| connection.as_mut().poll(cx))
     })
     .await
 }

@@ -61,6 +61,12 @@ impl RequestId {
         HeaderValue::from_str(self.as_str()).unwrap_or(HeaderValue::from_static("0"))
     }
 
+    /// The id as ASCII.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The id as text.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -9,8 +9,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -27,6 +29,7 @@ use tracing::{debug, info, warn};
 
 use super::connection::{Connections, drive};
 use super::peer::Peer;
+use super::shortcut::{HyperAlone, Shortcut, Switch, Turns};
 use crate::descriptors::Share;
 use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
@@ -294,12 +297,15 @@ where
     where
         I: AsyncRead + AsyncWrite + Unpin,
     {
+        self.drive(PacedWrites::new(io, self.shared.options.memory.clone()), &HyperAlone).await;
+    }
+
+    async fn drive(&self, io: impl AsyncRead + AsyncWrite + Unpin, turns: &impl Turns) {
         let Shared { options, handler, builder, connections, .. } = &*self.shared;
         let registered = connections.register();
         let _counted = options.metrics.count_connection();
-        let io = TokioIo::new(PacedWrites::new(io, options.memory.clone()));
-        if let Err(error) = drive(builder, io, registered, handler).await {
-            debug!(server = options.name, error = &error as &dyn Error, "connection ended");
+        if let Err(error) = drive(builder, TokioIo::new(io), registered, handler, turns).await {
+            debug!(server = options.name, error = &*error as &dyn Error, "connection ended");
         }
     }
 
@@ -403,6 +409,25 @@ where
         }
         warn!(server = self.shared.options.name, %error, "a connection could not be accepted");
         tokio::time::sleep(ACCEPT_BACKOFF).await;
+    }
+}
+
+/// The switch takes a flush after the handler's response for its end, so the body must be complete.
+impl<H, F> HttpServer<H>
+where
+    H: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
+{
+    /// As [`Self::serve_connection`], but offers each plain request to `shortcut` before the handler gets it.
+    pub async fn serve_with_shortcut(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Unpin,
+        shortcut: impl Shortcut,
+    ) {
+        let ServerOptions { header_bytes_max, memory, .. } = &self.shared.options;
+        let switch =
+            Switch::new(PacedWrites::new(io, memory.clone()), shortcut, *header_bytes_max, memory);
+        self.drive(&switch, &switch).await;
     }
 }
 

@@ -6,11 +6,12 @@ use std::cell::Cell;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method};
 
 use super::key::Scope;
 use super::timestamp::BasicText;
 use super::{ALGORITHM, TERMINATOR};
+use crate::http::Head;
 
 /// The query parameter that carries the signature, and is not part of what is signed.
 pub(super) const SIGNATURE_PARAMETER: &str = "X-Amz-Signature";
@@ -23,12 +24,19 @@ thread_local! {
     static TEXT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
+/// The headers of a request, as either parser has read them.
+#[derive(Clone, Copy)]
+pub(super) enum Headers<'a> {
+    Map(&'a HeaderMap),
+    InPlace(Head<'a>),
+}
+
 /// The parts of a request that its signature covers.
 pub(super) struct SignedParts<'a> {
     pub(super) method: &'a Method,
     pub(super) path: &'a str,
     pub(super) query: Option<&'a str>,
-    pub(super) headers: &'a HeaderMap,
+    pub(super) headers: Headers<'a>,
     /// Header names joined by semicolons, as the client lists them.
     pub(super) signed_headers: &'a str,
     pub(super) body: &'a [u8],
@@ -81,11 +89,11 @@ impl SignedParts<'_> {
         for name in self.signed_headers.split(';') {
             write_lower(name, sink);
             sink(b":");
-            for (index, value) in self.headers.get_all(name).iter().enumerate() {
-                if index > 0 {
-                    sink(b",");
+            match self.headers {
+                Headers::Map(map) => {
+                    write_values(map.get_all(name).iter().map(HeaderValue::as_bytes), sink)
                 }
-                write_header_value(value.as_bytes(), sink);
+                Headers::InPlace(head) => write_values(head.get_all(name), sink),
             }
             sink(b"\n");
         }
@@ -97,10 +105,13 @@ impl SignedParts<'_> {
 }
 
 /// The 64 lower-case hex digits of a SHA-256.
-fn hex_digest(digest: &[u8]) -> [u8; 64] {
+pub(super) fn hex_digest(digest: &[u8]) -> [u8; 64] {
+    // Without a table or a branch, the compiler converts many digits at once.
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
     let mut text = [b'0'; 64];
-    let encoded = hex::encode_to_slice(digest, &mut text);
-    debug_assert!(encoded.is_ok(), "a SHA-256 has 32 bytes");
+    for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(digest) {
+        *pair = [digit(byte >> 4), digit(byte & 15)];
+    }
     text
 }
 
@@ -109,6 +120,15 @@ fn write_lower(text: &str, sink: &mut impl FnMut(&[u8])) {
         sink(text.to_ascii_lowercase().as_bytes());
     } else {
         sink(text.as_bytes());
+    }
+}
+
+fn write_values<'v>(values: impl Iterator<Item = &'v [u8]>, sink: &mut impl FnMut(&[u8])) {
+    for (index, value) in values.enumerate() {
+        if index > 0 {
+            sink(b",");
+        }
+        write_header_value(value, sink);
     }
 }
 
@@ -254,7 +274,7 @@ mod tests {
             method: &Method::GET,
             path: "/",
             query: Some("Version=2010-05-08&Action=ListUsers"),
-            headers: &headers,
+            headers: Headers::Map(&headers),
             signed_headers: "content-type;host;X-Amz-Date",
             body: b"",
         };
@@ -311,7 +331,7 @@ mod tests {
             method: &Method::POST,
             path: "/",
             query: None,
-            headers: &headers,
+            headers: Headers::Map(&headers),
             signed_headers: "my-header1;not-there",
             body: b"",
         };

@@ -8,7 +8,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderValue, Uri};
 
 use super::authorization::{AMZ_DATE, SECURITY_TOKEN};
-use super::canonical::{SIGNATURE_PARAMETER, SignedParts, encode};
+use super::canonical::{Headers, SIGNATURE_PARAMETER, SignedParts, encode};
 use super::key::{DayKeys, Scope};
 use super::timestamp::{Timestamp, as_str, date_of};
 use super::{ALGORITHM, AccessKey, TERMINATOR};
@@ -137,7 +137,7 @@ impl Signer {
             method: &parts.method,
             path: parts.uri.path(),
             query: parts.uri.query(),
-            headers: &parts.headers,
+            headers: Headers::Map(&parts.headers),
             signed_headers,
             body,
         };

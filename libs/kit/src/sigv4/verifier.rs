@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::hmac;
 use http::request::Parts;
 
 use super::SigV4Error;
 use super::authorization::{Claim, check_scope, invalid};
-use super::canonical::SignedParts;
+use super::canonical::{Headers, SignedParts, hex_digest};
 use super::key::{Scope, SigningSecret};
 use super::timestamp::{Timestamp, as_str, date_of};
 
@@ -91,15 +92,12 @@ impl VerifierOptions {
             method: &parts.method,
             path: parts.uri.path(),
             query: parts.uri.query(),
-            headers: &parts.headers,
+            headers: Headers::Map(&parts.headers),
             signed_headers: &claim.signed_headers,
             body,
         };
         let expected = signed.signature(&key, &timestamp, scope);
-        let mut presented = [0_u8; 32];
-        if hex::decode_to_slice(claim.signature.as_bytes(), &mut presented).is_err()
-            || verify_slices_are_equal(expected.as_ref(), &presented).is_err()
-        {
+        if !is_same(&expected, claim.signature.as_bytes()) {
             return Err(SigV4Error::mismatch());
         }
         Ok(found)
@@ -132,6 +130,14 @@ impl VerifierOptions {
         );
         Err(SigV4Error::InvalidSignature(message.into()))
     }
+}
+
+/// Compares a signature with its hex digits of either case, in constant time.
+pub(super) fn is_same(expected: &hmac::Tag, presented: &[u8]) -> bool {
+    <[u8; 64]>::try_from(presented).is_ok_and(|mut presented| {
+        presented.make_ascii_lowercase();
+        verify_slices_are_equal(&hex_digest(expected.as_ref()), &presented).is_ok()
+    })
 }
 
 fn signs_host(signed_headers: &str) -> bool {
