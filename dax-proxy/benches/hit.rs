@@ -27,7 +27,7 @@ struct Cache {
 
 /// A cache that holds every item.
 fn filled() -> Cache {
-    let items = ItemCache::new(Box::new(MokaStore::new(1 << 30)), None);
+    let items = ItemCache::new(Box::new(MokaStore::new(1 << 30, None)), None);
     let table = Generations::default().handle(TableId::from_text("orders"));
     let keys: Vec<CacheKey> = (0..ITEMS)
         .map(|number| {

@@ -4,6 +4,7 @@
 //! A node decides by the upstream's snapshot. A sidecar gets no policy: it asks a node for permits.
 
 mod audit;
+mod clearances;
 mod follower;
 mod gate;
 mod grants;
@@ -11,9 +12,11 @@ mod policies;
 mod view;
 
 pub(crate) use self::audit::Auditor;
+pub(crate) use self::clearances::{Clearances, Validity};
 pub(crate) use self::follower::{
     SnapshotFollower, may_have_snapshot, wait_until_upstream_encrypts,
 };
 pub(crate) use self::gate::Gate;
+pub(crate) use self::grants::Grant;
 pub(crate) use self::policies::{Policies, State};
 pub(crate) use self::view::{Access, Decider, View};

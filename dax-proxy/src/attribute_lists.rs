@@ -1,22 +1,27 @@
 //! The attribute lists whose ids this node has given to clients, kept for ever.
 //!
 //! A client remembers an id and its meaning for its whole life, so a list is on disk before the client gets its id.
+//! With `--list-table` it is in that table of the upstream, too, because the disk may not outlast the process.
 //! After a restart, an encrypted list is in memory only once a client has sent its id or its names.
 
 mod file;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use stator_dax_cluster::{AllLists, Cluster};
 use stator_dax_codec::native::{AttributeList, AttributeLists, ListId};
 use stator_kit::task::TaskOwner;
 use stator_model::{ApiError, ErrorCode};
 
 use self::file::{KeepError, ListFile, Salt};
+pub(crate) use self::table::ListTable;
 use crate::identity::IdentityError;
 
 /// Most bytes of names that are kept, with 64 more for each list. A table usually has a handful of lists. But a table
@@ -26,6 +31,10 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The quota of one user or role, counted since the start of the process.
 const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
 
+/// The lists in one answer to a replica, by [`size_bytes`].
+const SLICE_BYTES: usize = 256 * 1024;
+/// How often a replica looks for a new session, and how long it waits for a slice of lists.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 const ENCRYPT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Two lists have the same hash. No answer is better than a wrong one.
@@ -38,6 +47,8 @@ pub(crate) struct ListRegistry {
     quotas: Mutex<BTreeMap<String, Quota>>,
     /// Without a file, lists are lost when the process ends: for development.
     file: Option<Arc<Mutex<ListFile>>>,
+    /// Only with `--list-table`.
+    table: Option<ListTable>,
     /// Held while lists are written, so that finding new lists and remembering them is one step.
     keeping: tokio::sync::Mutex<()>,
     tasks: TaskOwner,
@@ -67,6 +78,7 @@ impl ListRegistry {
             bytes: AtomicUsize::new(0),
             quotas: Mutex::default(),
             file: None,
+            table: None,
             keeping: tokio::sync::Mutex::default(),
             tasks,
         }
@@ -85,6 +97,76 @@ impl ListRegistry {
         let registry = Self { file: Some(Arc::new(Mutex::new(file))), ..Self::in_memory(tasks) };
         lists.into_iter().for_each(|list| registry.remember(list));
         Ok(registry)
+    }
+
+    /// Makes the lists outlast the directory, in `table`.
+    pub(crate) fn with_table(self, table: Option<ListTable>) -> Self {
+        Self { table, ..self }
+    }
+
+    /// Writes lists to the table of `--list-table`, if there is one. A node that brings a new list into the cluster calls this
+    /// before any other step, so every list that a node knows is in the table.
+    pub(crate) async fn publish(&self, lists: &[AttributeList]) -> Result<(), ApiError> {
+        let Some(table) = &self.table else { return Ok(()) };
+        let new = self.new_of(lists)?;
+        if self.bytes.load(Ordering::Relaxed) + new.iter().map(size_bytes).sum::<usize>()
+            > BYTES_MAX
+        {
+            return Err(too_many());
+        }
+        table.put(&new).await
+    }
+
+    /// Looks a list up in the table of `--list-table`, if there is one.
+    pub(crate) async fn find_published(
+        &self,
+        id: ListId,
+    ) -> Result<Option<AttributeList>, ApiError> {
+        match &self.table {
+            Some(table) => table.get(id).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the names of the next lists with an id above `id`.
+    pub(crate) fn after(&self, id: ListId) -> Vec<Vec<String>> {
+        let (mut slice, mut bytes) = (Vec::new(), 0);
+        for (id, names) in self.by_id.read().range((Bound::Excluded(id), Bound::Unbounded)) {
+            bytes += size_bytes(&AttributeList { id: *id, names: Arc::clone(names) });
+            if bytes > SLICE_BYTES && !slice.is_empty() {
+                break;
+            }
+            slice.push(names.to_vec());
+        }
+        slice
+    }
+
+    /// Copies the primary's lists in each session, because the pages that it sends refer to them. It never returns.
+    pub(crate) async fn follow_primary(self: Arc<Self>, cluster: Arc<Cluster>) {
+        let mut copied = None;
+        loop {
+            tokio::time::sleep(FOLLOW_EVERY).await;
+            let session = cluster.session();
+            if session != copied && self.copy_lists(&cluster).await.is_some() {
+                copied = session;
+            }
+        }
+    }
+
+    async fn copy_lists(&self, cluster: &Cluster) -> Option<()> {
+        let mut after = 0;
+        loop {
+            let slice = cluster.ask_primary(&AllLists { after }, FOLLOW_EVERY).await?;
+            let lists: Vec<_> = slice.into_iter().map(AttributeList::new).collect();
+            let Some(last) = lists.last().map(|list| list.id).filter(|last| *last > after) else {
+                return Some(());
+            };
+            if let Err(error) = self.keep(lists).await {
+                tracing::warn!(%error, "cannot keep the primary's attribute lists");
+                return Some(());
+            }
+            after = last;
+        }
     }
 
     /// Encrypts the stored lists and all later ones. Retries until that succeeds.

@@ -22,7 +22,7 @@ use stator_kit::http::Peer;
 use stator_kit::memory::Budget;
 use stator_model::{ApiError, ErrorCode};
 
-pub(crate) use self::http::HttpService;
+pub(crate) use self::http::{HttpHits, HttpService};
 pub(crate) use self::native::{ClientPort, NativeService};
 pub(crate) use self::protocol::{Protocol, accept_tls, protocol_of};
 pub(crate) use self::sidecars::SidecarService;

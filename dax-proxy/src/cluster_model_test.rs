@@ -3,7 +3,7 @@
 //! Three nodes run all code of a process but its sockets ([`node`]): the caches with their fences, the sessions, leases
 //! and election of [`super`], the operations and the client of the upstream. The connections between them are simulated.
 //! Messages are late, overtake each other and get lost, and links are cut ([`network`]). The API server is slow, stalls or
-//! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may lack the calls that release 0.4 lacks ([`Release`]).
+//! cannot be reached, and the lease is deleted ([`api_server`]). In every third run, processes may lack the calls that release 0.4 or 0.5 lacks ([`Release`]).
 //! The upstream executes requests that were given up ([`upstream`]). Processes die and come back, and entries are evicted.
 //! Time stands still while any task can run, so that minutes take a moment, and a run depends only on its seed.
 //!
@@ -25,6 +25,7 @@ mod network;
 mod node;
 mod scenarios;
 mod upstream;
+mod warmth;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +79,10 @@ enum Mistake {
     EverybodyIsInSync,
     /// A session, or a time as the primary, begins with the old entries.
     SessionsBeginWithWhatWasHeld,
+    /// A replica that resumes is not told what it has missed.
+    NothingIsReplayed,
+    /// A node does not ask its peers how they choose the primary.
+    ElectionsAreNotCompared,
     /// Fills do not read consistently.
     FillsReadAnyReplica,
     /// Pages are read eventually consistently, and live to their TTL.
@@ -151,7 +156,11 @@ impl World {
     }
 
     fn start(&self, name: &'static str, release: Release) {
-        let node = Node::start(name, release, &self.network, &self.upstream);
+        self.start_with(name, release, None);
+    }
+
+    fn start_with(&self, name: &'static str, release: Release, fixed: Option<&str>) {
+        let node = Node::start(name, (release, fixed), &self.network, &self.upstream);
         self.nodes.lock().insert(name, node);
     }
 
@@ -504,7 +513,7 @@ fn play_with<T>(
 }
 
 fn run(seed: u64, mistake: Option<Mistake>) -> Result<Counts, String> {
-    let releases = if seed % 3 == 2 { Release::BOTH } else { Release::CURRENT };
+    let releases = if seed % 3 == 2 { Release::ALL } else { Release::CURRENT };
     play_with(seed, mistake, releases, async |world| {
         let clients = try_join_all((0..CLIENTS).map(|_| world.client()));
         tokio::try_join!(clients, world.surroundings(), world.faults())?;
@@ -543,6 +552,7 @@ fn every_mistake_is_caught() {
         (Mistake::LeasesLastTooLong, 2),
         (Mistake::SilenceIsConsent, 0),
         (Mistake::SessionsBeginWithWhatWasHeld, 9),
+        (Mistake::NothingIsReplayed, 0),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),
     ] {

@@ -175,6 +175,11 @@ fn table_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Reads one endpoint of a list, which may have spaces after its commas.
+fn endpoint(text: &str) -> Result<Uri, http::uri::InvalidUri> {
+    text.trim().parse()
+}
+
 /// Returns the first of the upstream's endpoints, and the others.
 fn checked_upstreams(upstreams: Vec<Uri>) -> Result<(Uri, Vec<Uri>), ConfigError> {
     let mut checked = upstreams.into_iter().map(checked_upstream);

@@ -45,6 +45,16 @@ impl Collector for ClusterCollector {
                 i64::from(cluster.may_hit(Instant::now())),
             ),
             (
+                "cluster_warming",
+                "1 while this replica copies the primary's entries",
+                i64::from(cluster.is_warming()),
+            ),
+            (
+                "cluster_differing_peers",
+                "Peers whose flags differ from this node's; /readyz names a difference",
+                i64::try_from(cluster.differences().len()).unwrap_or(i64::MAX),
+            ),
+            (
                 "cluster_replicas",
                 "Replicas in session with this node, if it is the primary",
                 i64::try_from(cluster.sessions.count()).unwrap_or(i64::MAX),

@@ -8,7 +8,7 @@ mod failed_conditions;
 mod get_item;
 pub(crate) mod handling;
 mod invalidate;
-mod json_reads;
+pub(crate) mod json_reads;
 mod keyed_writes;
 mod lease_table;
 mod limits;

@@ -8,6 +8,7 @@ mod memory;
 mod options;
 mod ports;
 mod readiness;
+mod reclaim;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub use self::options::{
 use self::ports::Ports;
 use self::readiness::Dependencies;
 use crate::access::{Auditor, may_have_snapshot, wait_until_upstream_encrypts};
-use crate::attribute_lists::ListRegistry;
+use crate::attribute_lists::{ListRegistry, ListTable};
 use crate::clients::Clients;
 use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
@@ -146,11 +147,11 @@ impl Running {
         let credentials = Credentials::load(&options)?;
         let region = find_region(&options, &base).await?;
         log_start(&options, &region, identity.as_ref());
-        let native = NativeState::open(&options, identity.as_ref(), &base)?;
 
         let upstreams = Upstreams::new(&options, &region, &mut base)?;
         let upstream = Arc::clone(&upstreams.upstream);
         keep_renewed(renewal, &upstream, &region, &base);
+        let native = NativeState::open(&options, identity.as_ref(), &upstream, &base)?;
         let mut ports = Ports::bind(&options).await?;
         let addresses = ports.addresses;
         let (auditor, audit) = start_audit(&options, &region, &mut base)?;
@@ -159,7 +160,7 @@ impl Running {
         let node = match (options.cluster.take(), ports.peers.take()) {
             (Some(cluster), Some(listener)) => {
                 let me = cluster_node::member(&cluster, native.node_id, addresses);
-                Some(ClusterNode::prepare(cluster, me, listener, &caches, &base)?)
+                Some(ClusterNode::prepare(cluster, me, &options, listener, &caches, &base)?)
             }
             _ => None,
         };
@@ -177,6 +178,7 @@ impl Running {
             node.start(requests, &mut base).await?;
         }
         caches.start_feed_reader(&mut base);
+        native.follow_primary(cluster.clone(), &base);
         native.follow_encryption(&options, Arc::clone(&upstream), &base);
 
         let dependencies = Dependencies {
@@ -201,11 +203,7 @@ impl Running {
         let (readiness, ops_tasks) = (Readiness::new(), TaskOwner::new("ops"));
         let registry = Arc::new(std::mem::take(&mut base.registry));
         ops::serve(ports.ops, registry, readiness.clone(), log_filter, &ops_tasks);
-        let (watched, serving) = (readiness.clone(), base.tasks.token().child_token());
-        let until_retired = serving.clone();
-        base.tasks.spawn("readiness", async move {
-            until_retired.run_until_cancelled(dependencies.show(&watched)).await;
-        });
+        let serving = dependencies.start(readiness.clone(), &base.tasks);
         Ok(Self {
             address: addresses.clients,
             tls_address: addresses.tls,
@@ -370,6 +368,7 @@ impl NativeState {
     fn open(
         options: &Options,
         identity: Option<&Identity>,
+        upstream: &Arc<Upstream>,
         base: &Base,
     ) -> Result<Self, IdentityError> {
         let lists = match &options.data_dir {
@@ -380,6 +379,9 @@ impl NativeState {
             )?,
             None => ListRegistry::in_memory(base.tasks.clone()),
         };
+        let lists = lists.with_table(
+            options.list_table.clone().map(|table| ListTable::new(Arc::clone(upstream), table)),
+        );
         let id = match identity {
             Some(identity) => identity.node_id(),
             None => {
@@ -388,6 +390,16 @@ impl NativeState {
             }
         };
         Ok(Self { node_id: native_node_id(id), lists: Arc::new(lists) })
+    }
+
+    /// In a cluster, copies the lists of each primary.
+    fn follow_primary(&self, cluster: Option<Arc<Cluster>>, base: &Base) {
+        if let Some(cluster) = cluster {
+            base.spawn_until_stopped(
+                "lists of the primary",
+                Arc::clone(&self.lists).follow_primary(cluster),
+            );
+        }
     }
 
     /// Encrypts the lists once the upstream encrypts. With an issued key it does so at once, because a node then gets no snapshot.

@@ -12,10 +12,12 @@ use stator_model::{ApiError, Item, item_size_bytes};
 /// Every answer to a GetItem that found an item begins with `{"Item":`.
 const HEAD: &[u8] = b"{\"Item\":";
 /// The answer to a GetItem that found no item.
-const NOTHING: Bytes = Bytes::from_static(b"{}");
+const NOTHING: &[u8] = b"{}";
 /// CRC-32 of [`NOTHING`].
 const NOTHING_CRC32: u32 = 0xa3a6_bf43;
-const HEADER_BYTES: usize = 10;
+const HEADER_BYTES: usize = 5;
+/// The bit of the header's last byte that is set if the entry has the JSON. The other bits are the read units.
+const HAS_JSON: u8 = 0x80;
 
 /// The item at one moment, or that there was none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +34,8 @@ pub enum CachedItem {
 /// and both stay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encodings {
-    /// The [`Header`], then the finished answer to a GetItem in JSON, then the packed item. One of the two may be absent.
+    /// The [`Header`], the JSON and the packed item. One of the two may be absent. A packed item is followed by the length of
+    /// the JSON, in four bytes.
     bytes: Arc<[u8]>,
     /// Set if there is a packed item.
     layout: Option<Arc<Layout>>,
@@ -40,9 +43,8 @@ pub struct Encodings {
 
 #[derive(Clone, Copy)]
 struct Header {
-    /// The CRC-32 (IEEE) and the length of the answer in JSON. The length stays when the answer is dropped.
+    /// The CRC-32 (IEEE) of the answer to a GetItem in JSON.
     crc32: u32,
-    json_bytes: u32,
     has_json: bool,
     /// What a read of the item consumes. DynamoDB's largest item has 100.
     half_units: u8,
@@ -54,30 +56,40 @@ impl CachedItem {
         // DynamoDB never counts more than the length of the JSON.
         let parsed = (item.len() > ReadCapacity::BLOCK_BYTES).then(|| parse_item_bytes(item).ok());
         let size_bytes = parsed.flatten().map_or(item.len(), |item| item_size_bytes(&item));
-        let half_units = ReadCapacity::of_size(size_bytes).half_units.try_into().unwrap_or(u8::MAX);
-        Self::Present(Encodings::of_json(item, half_units, &[], None))
+        let half_units = u8::try_from(ReadCapacity::of_size(size_bytes).half_units);
+        let half_units = half_units.unwrap_or(u8::MAX).min(!HAS_JSON);
+        let mut crc32 = crc32fast::Hasher::new();
+        [HEAD, item, b"}"].into_iter().for_each(|part| crc32.update(part));
+        let header = Header { crc32: crc32.finalize(), has_json: true, half_units };
+        Self::Present(Encodings { bytes: [&header.to_bytes(), item].concat().into(), layout: None })
     }
 
     /// Returns the same item with `packed` in place of its JSON.
     pub fn packed_as(&self, packed: &[u8], layout: Arc<Layout>) -> Self {
         let Self::Present(encodings) = self else { return Self::Absent };
-        let header = Header { has_json: false, ..encodings.parts().0 }.to_bytes();
-        Self::Present(Encodings { bytes: [&header, packed].concat().into(), layout: Some(layout) })
+        Self::Present(encodings.with_packed(&[], packed, layout))
     }
 
     /// Returns the same item in both encodings; `None` if it does not lack the JSON.
     pub fn with_json(&self) -> Option<Self> {
         let Self::Present(encodings) = self else { return None };
-        let (header, _, packed) = encodings.parts();
-        let json = (!header.has_json).then(|| self.item_json()).flatten()?;
-        let layout = encodings.layout.clone();
-        Some(Self::Present(Encodings::of_json(&json, header.half_units, packed, layout)))
+        let (layout, parts) = (encodings.layout.as_ref()?, encodings.parts());
+        let json = (!parts.header.has_json).then(|| self.item_json()).flatten()?;
+        Some(Self::Present(encodings.with_packed(&json, parts.packed, Arc::clone(layout))))
+    }
+
+    /// Whether the entry has the JSON, or needs none because there is no item.
+    pub fn has_json(&self) -> bool {
+        match self {
+            Self::Present(encodings) => encodings.parts().header.has_json,
+            Self::Absent => true,
+        }
     }
 
     /// Returns the item in the native encoding, if the entry has that.
     pub fn packed(&self) -> Option<PackedItem<'_>> {
         let Self::Present(encodings) = self else { return None };
-        Some(PackedItem { bytes: encodings.parts().2, layout: encodings.layout.as_ref()? })
+        Some(PackedItem { bytes: encodings.parts().packed, layout: encodings.layout.as_ref()? })
     }
 
     /// Whether this is the same entry, and not another one of the same content.
@@ -88,23 +100,44 @@ impl CachedItem {
         }
     }
 
-    /// Returns the answer to a GetItem of the whole item in JSON, and its CRC-32. It copies nothing if the entry has the JSON.
-    pub fn answer(&self) -> (Bytes, u32) {
-        let Self::Present(encodings) = self else { return (NOTHING, NOTHING_CRC32) };
-        if let Some(with_json) = self.with_json() {
-            return with_json.answer();
+    /// Whether both have the same length and checksum. That is enough to tell that a copy brings nothing new.
+    pub(super) fn resembles(&self, other: &Self) -> bool {
+        (self.json_bytes(), self.answer_crc32()) == (other.json_bytes(), other.answer_crc32())
+    }
+
+    /// Appends the answer to a GetItem of the whole item in JSON, and returns its CRC-32.
+    pub fn write_answer(&self, out: &mut Vec<u8>) -> u32 {
+        match self.item_json() {
+            Some(json) => {
+                out.reserve(HEAD.len() + json.len() + 1);
+                [HEAD, &json, b"}"].into_iter().for_each(|part| out.extend_from_slice(part));
+            }
+            None => out.extend_from_slice(NOTHING),
         }
-        let (header, json, _) = encodings.parts();
-        let all = Bytes::from_owner(Arc::clone(&encodings.bytes));
-        (all.slice_ref(json), header.crc32)
+        self.answer_crc32()
+    }
+
+    /// As [`Self::write_answer`], in a new buffer.
+    pub fn answer(&self) -> (Bytes, u32) {
+        let mut body = Vec::new();
+        let crc32 = self.write_answer(&mut body);
+        (body.into(), crc32)
+    }
+
+    fn answer_crc32(&self) -> u32 {
+        match self {
+            Self::Present(encodings) => encodings.parts().header.crc32,
+            Self::Absent => NOTHING_CRC32,
+        }
     }
 
     /// Returns the item's JSON; `None` if there is no item.
     pub fn item_json(&self) -> Option<Cow<'_, [u8]>> {
         let Self::Present(encodings) = self else { return None };
-        Some(match encodings.parts().1.strip_prefix(HEAD) {
-            Some([json @ .., _]) => json.into(),
-            _ => item_json(&self.packed()?.attributes(&|_| true)).into(),
+        let parts = encodings.parts();
+        Some(match parts.header.has_json {
+            true => parts.json.into(),
+            false => item_json(&self.packed()?.attributes(&|_| true)).into(),
         })
     }
 
@@ -127,7 +160,7 @@ impl CachedItem {
     /// Returns the length of the item in JSON, which is its longest encoding; 0 for an absent item.
     pub fn json_bytes(&self) -> usize {
         match self {
-            Self::Present(encodings) => encodings.parts().0.json_bytes as usize - HEAD.len() - 1,
+            Self::Present(encodings) => encodings.parts().json_bytes,
             Self::Absent => 0,
         }
     }
@@ -136,7 +169,7 @@ impl CachedItem {
     pub fn read_capacity(&self) -> ReadCapacity {
         match self {
             Self::Present(encodings) => {
-                ReadCapacity { half_units: encodings.parts().0.half_units.into() }
+                ReadCapacity { half_units: encodings.parts().header.half_units.into() }
             }
             Self::Absent => ReadCapacity::of_size(0),
         }
@@ -151,37 +184,49 @@ impl CachedItem {
     }
 }
 
+/// The content of [`Encodings::bytes`]. An absent encoding is empty.
+struct Parts<'a> {
+    header: Header,
+    json: &'a [u8],
+    packed: &'a [u8],
+    /// The length of the JSON, also if the entry lacks it.
+    json_bytes: usize,
+}
+
 impl Encodings {
-    fn of_json(item: &[u8], half_units: u8, packed: &[u8], layout: Option<Arc<Layout>>) -> Self {
-        let mut crc32 = crc32fast::Hasher::new();
-        [HEAD, item, b"}"].into_iter().for_each(|part| crc32.update(part));
-        let json_bytes =
-            u32::try_from(HEAD.len() + item.len() + 1).expect("a body has less than 4 GiB");
-        let header = Header { crc32: crc32.finalize(), json_bytes, has_json: true, half_units };
-        Self { bytes: [&header.to_bytes(), HEAD, item, b"}", packed].concat().into(), layout }
+    /// Returns the same item with these encodings. `json` may be empty.
+    fn with_packed(&self, json: &[u8], packed: &[u8], layout: Arc<Layout>) -> Self {
+        let Parts { header, json_bytes, .. } = self.parts();
+        let header = Header { has_json: !json.is_empty(), ..header }.to_bytes();
+        let length = if json.is_empty() { json_bytes } else { json.len() };
+        let length = u32::try_from(length).expect("a body has less than 4 GiB").to_le_bytes();
+        Self { bytes: [&header, json, packed, &length].concat().into(), layout: Some(layout) }
     }
 
-    /// Returns the header, the answer in JSON and the packed item. An absent encoding is empty.
-    fn parts(&self) -> (Header, &[u8], &[u8]) {
+    fn parts(&self) -> Parts<'_> {
         let (header, rest) =
             self.bytes.split_first_chunk().expect("an entry begins with its header");
         let header = Header::from_bytes(*header);
-        let (json, packed) =
-            rest.split_at(if header.has_json { header.json_bytes as usize } else { 0 });
-        (header, json, packed)
+        if self.layout.is_none() {
+            return Parts { header, json: rest, packed: &[], json_bytes: rest.len() };
+        }
+        let (rest, length) =
+            rest.split_last_chunk().expect("a packed item is followed by a length");
+        let json_bytes = u32::from_le_bytes(*length) as usize;
+        let (json, packed) = rest.split_at(if header.has_json { json_bytes } else { 0 });
+        Parts { header, json, packed, json_bytes }
     }
 }
 
 impl Header {
     fn to_bytes(self) -> [u8; HEADER_BYTES] {
-        let ([a, b, c, d], [e, f, g, h]) =
-            (self.crc32.to_le_bytes(), self.json_bytes.to_le_bytes());
-        [a, b, c, d, e, f, g, h, self.has_json.into(), self.half_units]
+        let [a, b, c, d] = self.crc32.to_le_bytes();
+        [a, b, c, d, self.half_units | if self.has_json { HAS_JSON } else { 0 }]
     }
 
-    fn from_bytes([a, b, c, d, e, f, g, h, has_json, half_units]: [u8; HEADER_BYTES]) -> Self {
-        let [crc32, json_bytes] = [[a, b, c, d], [e, f, g, h]].map(u32::from_le_bytes);
-        Self { crc32, json_bytes, has_json: has_json != 0, half_units }
+    fn from_bytes([a, b, c, d, last]: [u8; HEADER_BYTES]) -> Self {
+        let crc32 = u32::from_le_bytes([a, b, c, d]);
+        Self { crc32, has_json: last & HAS_JSON != 0, half_units: last & !HAS_JSON }
     }
 }
 
@@ -214,7 +259,7 @@ pub(super) mod tests {
         }
         let stored =
             [&in_json, &in_native, &in_both].map(|entry| entry.heap_bytes() - HEADER_BYTES);
-        assert_eq!(stored, [25, 4, 29]);
+        assert_eq!(stored, [16, 8, 24]);
         assert_eq!(in_both.packed().unwrap().bytes, in_native.packed().unwrap().bytes);
         assert!(in_json.with_json().is_none() && in_both.with_json().is_none());
     }

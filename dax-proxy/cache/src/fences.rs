@@ -193,6 +193,12 @@ impl<F: Clone> Fences<F> {
         self.keys.get(key).is_some_and(|state| state.writes > 0)
     }
 
+    /// Whether a fill of `key` is in flight that began in this generation, and that no write has overtaken.
+    pub fn will_store(&self, key: &CacheKey, generation: u64) -> bool {
+        let joinable = self.keys.get(key).and_then(|state| state.joinable.as_ref());
+        joinable.is_some_and(|fill| fill.generation == generation)
+    }
+
     /// Number of keys with a fill or a write in flight.
     pub fn len(&self) -> usize {
         self.keys.len()

@@ -1,8 +1,8 @@
 //! Drops all entries of a table at once, in constant time.
 //!
 //! Every entry carries the generation that its table had when the request behind it began. Raising the generation makes
-//! all entries misses, and those of requests in flight are stored with a generation that is over. Eviction removes
-//! their bytes.
+//! all entries misses, and those of requests in flight are stored with a generation that is over. The next sweep frees
+//! their memory.
 //!
 //! Pages also carry a count of the writes that concern them: see [`PageScope`].
 
@@ -14,6 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::doubts::{Doubted, Doubts};
 use super::key::{CacheKey, TableId};
 use super::lifetimes::Lifetimes;
 use super::page_scope::{PageScope, Partition, PartitionWrites};
@@ -37,6 +38,7 @@ struct TableState {
     /// How often any item of the table may have changed.
     writes: AtomicU64,
     partitions: Arc<PartitionWrites>,
+    doubts: Arc<Doubts>,
     /// The generation and the count of writes that a fill has last seen, and when a fill first saw them.
     seen: Mutex<Option<((u64, u64), Instant)>>,
     /// The indexes that refuse consistent reads. A table gets its local indexes when it is created, so these stay global.
@@ -48,7 +50,7 @@ struct TableState {
 /// The state of a table that a page depends on. The page is valid while it is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PageStamp {
-    generation: u64,
+    pub(super) generation: u64,
     descriptions: u64,
     writes: u64,
 }
@@ -88,6 +90,33 @@ impl TableHandle {
         self.state.partitions.add(|| Partition::of(key.as_bytes()));
     }
 
+    /// Makes the entry of `key` and its pages live only briefly, if they are stored within `period`. Without a key, this
+    /// holds for all entries of the table.
+    pub fn doubt(&self, key: Option<&CacheKey>, period: Duration, now: Instant) {
+        let add = |subject| self.state.doubts.add(self.id, subject, period, now);
+        let Some(key) = key else { return add(Doubted::Table) };
+        add(Doubted::Item(key));
+        add(Doubted::SomeItem);
+        Partition::of(key.as_bytes()).map(Doubted::Partition).into_iter().for_each(add);
+    }
+
+    /// Whether a write of unknown outcome may still change the item of `key`.
+    pub fn is_doubted(&self, key: &CacheKey, now: Instant) -> bool {
+        self.state.doubts.has(self.id, Doubted::Item(key), now)
+    }
+
+    /// Whether a write of unknown outcome may still change a page of this scope.
+    pub(super) fn is_page_doubted(&self, scope: PageScope, now: Instant) -> bool {
+        let subject = match scope {
+            PageScope::Ttl => return false,
+            PageScope::Partition(partition) => Doubted::Partition(partition),
+            PageScope::Table | PageScope::LaggingIndex(_) | PageScope::Unreported => {
+                Doubted::SomeItem
+            }
+        };
+        self.state.doubts.has(self.id, subject, now)
+    }
+
     /// Whether the index is known to be a global one.
     pub fn is_global(&self, index: &str) -> bool {
         self.state.global_indexes.lock().contains(index)
@@ -123,12 +152,38 @@ impl TableHandle {
     }
 }
 
+/// The tables at one moment, by their generation.
+pub(super) struct Census {
+    pub(super) drops: u64,
+    /// This generation and all later ones began after the census.
+    next: u64,
+    tables: BTreeMap<u64, TableHandle>,
+}
+
+impl Census {
+    pub(super) fn table(&self, generation: u64) -> Option<&TableHandle> {
+        self.tables.get(&generation)
+    }
+
+    /// Whether an entry of this generation has ended: its table was dropped, or else `ends` says so.
+    pub(super) fn has_ended(
+        &self,
+        generation: u64,
+        ends: impl FnOnce(&TableHandle) -> bool,
+    ) -> bool {
+        self.table(generation).map_or(generation < self.next, ends)
+    }
+}
+
 /// The generations of all tables that have a handle.
 #[derive(Debug, Default)]
 pub struct Generations {
     next: AtomicU64,
+    /// How often a table has been dropped.
+    drops: AtomicU64,
     tables: Mutex<BTreeMap<TableId, Weak<TableState>>>,
     partitions: Arc<PartitionWrites>,
+    doubts: Arc<Doubts>,
 }
 
 impl Generations {
@@ -144,6 +199,7 @@ impl Generations {
         let state = Arc::new(TableState {
             generation: AtomicU64::new(self.fresh()),
             partitions: Arc::clone(&self.partitions),
+            doubts: Arc::clone(&self.doubts),
             ..TableState::default()
         });
         tables.insert(id, Arc::downgrade(&state));
@@ -160,6 +216,7 @@ impl Generations {
     /// Makes every entry of the table a miss, including those of requests in flight.
     pub fn drop_table(&self, table: &TableHandle) {
         table.state.generation.store(self.fresh(), Ordering::Release);
+        self.drops.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Makes every entry of every known table a miss.
@@ -168,10 +225,28 @@ impl Generations {
         for state in tables.values().filter_map(Weak::upgrade) {
             state.generation.store(self.fresh(), Ordering::Release);
         }
+        self.drops.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns the handles of all tables that have one.
+    pub fn handles(&self) -> Vec<TableHandle> {
+        let tables = self.tables.lock();
+        let handle = |(id, state): (&TableId, &Weak<_>)| {
+            Some(TableHandle { id: *id, state: state.upgrade()? })
+        };
+        tables.iter().filter_map(handle).collect()
+    }
+
+    /// Returns the current generations, for a pass over many entries.
+    pub(super) fn census(&self) -> Census {
+        // In this order, a drop at any moment either shows in the handles, or makes another sweep due.
+        let (drops, next) = (self.drops.load(Ordering::Acquire), self.next.load(Ordering::Acquire));
+        let tables = self.handles().into_iter().map(|table| (table.generation(), table));
+        Census { drops, next, tables: tables.collect() }
     }
 
     fn fresh(&self) -> u64 {
-        self.next.fetch_add(1, Ordering::Relaxed)
+        self.next.fetch_add(1, Ordering::AcqRel)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The item cache: a store of entries, with the fences beside it.
 
+mod stored;
 #[cfg(test)]
 mod tests;
 mod tickets;
@@ -9,17 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::fast::RandomState;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::stored::Origin;
+pub use self::stored::StoredItem;
 pub use self::tickets::{FillTicket, WriteTicket};
 use super::entry::CachedItem;
 use super::fences::{Fences, FillBegin, WriteEnd, WriteVerdict};
-use super::generations::TableHandle;
-use super::key::CacheKey;
-use super::lifetimes::{BRIEF, Doubts, Expiry, LATE_WRITES_WITHIN};
-use super::store::{Store, Usage, Weigh};
+use super::generations::{Generations, TableHandle};
+use super::key::{CacheKey, split_stored, stored_key};
+use super::lifetimes::LATE_WRITES_WITHIN;
+use super::store::{Scan, Store, Sweep, Usage};
 
 /// Locks that share the fences. With 32 busy threads, two rarely wait for the same one.
 const SHARDS: usize = 64;
@@ -30,81 +34,51 @@ pub type FillResult<E> = Result<CachedItem, E>;
 /// The future result of a fill that another request runs.
 pub type Flight<E> = watch::Receiver<Option<FillResult<E>>>;
 
-/// An item with the moment it was stored and the generation of its table then.
-#[derive(Clone, Debug)]
-pub struct StoredItem {
-    item: CachedItem,
-    stored_at: Instant,
-    generation: u64,
-    expiry: Expiry,
-    origin: Origin,
-}
-
-/// How an item came into the cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    /// By a write, which the observer was told of.
-    Written,
-    /// By a fill, or as a copy of another node's entry.
-    Read,
-    /// In either way, while a write of unknown outcome could still change it. The entry lives for [`BRIEF`].
-    Doubted,
-}
-
 /// The part of an entry's life that is over. A copy on another node inherits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Age {
     /// Time since the item came from the upstream.
     pub elapsed: Duration,
-    /// Whether the entry lives only for [`BRIEF`].
+    /// Whether the entry lives only for [`BRIEF`](crate::lifetimes::BRIEF).
     pub is_brief: bool,
 }
 
-impl StoredItem {
-    fn new(
-        table: &TableHandle,
-        item: CachedItem,
-        origin: Origin,
-        age: Duration,
-        now: Instant,
-    ) -> Self {
-        Self {
-            expiry: table.lifetimes().expiry_of(&item, age),
-            item,
-            stored_at: now.checked_sub(age).unwrap_or(now),
-            generation: table.generation(),
-            origin,
-        }
-    }
+/// An entry that another node may store, too.
+pub struct EntryCopy<'a> {
+    pub key: &'a CacheKey,
+    pub item: &'a CachedItem,
+    pub age: Duration,
+    table: &'a TableHandle,
+    generation: u64,
+}
 
-    fn age(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.stored_at)
+impl EntryCopy<'_> {
+    /// Whether the table has not been dropped since. The lock of the key does not hold up a drop, so whoever queues the copy
+    /// checks this under the lock of that queue.
+    pub fn is_current(&self) -> bool {
+        self.table.generation() == self.generation
     }
 }
 
-impl Weigh for StoredItem {
-    fn heap_bytes(&self) -> usize {
-        self.item.heap_bytes()
-    }
-}
-
-/// Learns what writes do to the cache.
+/// Learns what writes and fills do to the cache.
 pub trait Observer: Send + Sync {
     /// The entry of `key` is now this item; `None`: it was dropped. The critical section that has decided so makes this
     /// call, so that the calls for one key are in order. The call must not wait.
     fn changed(&self, key: &CacheKey, item: Option<&CachedItem>, now: Instant);
+
+    /// A fill has stored the entry of `key`. The call must not wait.
+    fn filled(&self, _key: &CacheKey) {}
 }
 
 /// Whole items by primary key. `E` is the failure of a fill.
 pub struct ItemCache<E> {
     observer: Option<Arc<dyn Observer>>,
     store: Box<dyn Store<StoredItem>>,
-    /// `None`: entries do not expire (`--item-ttl-millis 0`).
+    /// The TTL of tables that have none of their own. `None`: entries do not expire.
     ttl: Option<Duration>,
     /// Fences and fills in flight: never more than requests in flight, and never evicted.
     shards: Box<[Mutex<Fences<Flight<E>>>]>,
     hasher: RandomState,
-    doubts: Doubts,
 }
 
 /// What a reader does after a miss.
@@ -143,20 +117,15 @@ impl<E: Clone> ItemCache<E> {
         observer: Option<Arc<dyn Observer>>,
     ) -> Arc<Self> {
         let shards = (0..SHARDS).map(|_| Mutex::new(Fences::default())).collect();
-        Arc::new(Self {
-            observer,
-            store,
-            ttl,
-            shards,
-            hasher: RandomState::default(),
-            doubts: Doubts::default(),
-        })
+        Arc::new(Self { observer, store, ttl, shards, hasher: RandomState::default() })
     }
 
     /// Returns the entry of `key`, if it may be served. It never waits for one of the cache's own locks.
     pub fn lookup(&self, table: &TableHandle, key: &[u8], now: Instant) -> Option<CachedItem> {
-        let stored = self.store.get(key).filter(|_| !table.is_suspended())?;
-        Some(self.valid(table, key, stored, now)?.item)
+        let generation = table.generation();
+        let stored =
+            self.store.get(&stored_key(generation, key)).filter(|_| !table.is_suspended())?;
+        Some(self.valid((table, generation), key, stored, now)?.item)
     }
 
     /// Returns the entry of `key` for a comparison. That does not count as a use, and works while hits are suspended.
@@ -170,7 +139,7 @@ impl<E: Clone> ItemCache<E> {
             Some(stored) => {
                 Age { elapsed: stored.age(now), is_brief: stored.origin == Origin::Doubted }
             }
-            None => Age { elapsed: Duration::ZERO, is_brief: self.doubts.has(key, now) },
+            None => Age { elapsed: Duration::ZERO, is_brief: table.is_doubted(key, now) },
         }
     }
 
@@ -216,12 +185,18 @@ impl<E: Clone> ItemCache<E> {
     }
 
     /// Replaces the entry `held` by the same item in other encodings, if the cache still holds it.
-    pub fn reencode(&self, key: CacheKey, held: &CachedItem, item: CachedItem) {
+    pub fn reencode(
+        &self,
+        table: &TableHandle,
+        key: &CacheKey,
+        held: &CachedItem,
+        item: CachedItem,
+    ) {
         // Writes change the store under the same lock, so this cannot bring back an entry that they have dropped.
-        let _fences = self.shard(&key).lock();
-        if let Some(stored) = self.store.peek(key.as_bytes()).filter(|stored| stored.item.is(held))
-        {
-            self.store.insert(key, StoredItem { item, ..stored });
+        let _fences = self.shard(key).lock();
+        let key = stored_key(table.generation(), key.as_bytes());
+        if let Some(stored) = self.store.peek(&key).filter(|stored| stored.item.is(held)) {
+            self.store.insert(&key, StoredItem { item, ..stored });
         }
     }
 
@@ -229,11 +204,6 @@ impl<E: Clone> ItemCache<E> {
     /// stored. For the fences this is a write that begins and ends at once.
     pub fn changed_elsewhere(self: &Arc<Self>, table: &TableHandle, key: CacheKey, now: Instant) {
         self.start_write(table, key).finish(WriteOutcome::NoImage, now);
-    }
-
-    /// Makes the entries of `key` that are stored within `period` live only for [`BRIEF`].
-    pub fn doubt(&self, key: &CacheKey, period: Duration, now: Instant) {
-        self.doubts.add(key, period, now);
     }
 
     /// Keeps the entry of `key`, but ends its pages and has the observer drop the copies that others hold.
@@ -244,24 +214,32 @@ impl<E: Clone> ItemCache<E> {
     }
 
     /// Whether the entry of `key` comes from a write, so that everybody who follows this cache has heard of it.
-    pub fn is_written(&self, key: &CacheKey) -> bool {
-        self.store.peek(key.as_bytes()).is_some_and(|stored| stored.origin == Origin::Written)
+    pub fn is_written(&self, table: &TableHandle, key: &CacheKey) -> bool {
+        self.store
+            .peek(&stored_key(table.generation(), key.as_bytes()))
+            .is_some_and(|stored| stored.origin == Origin::Written)
     }
 
     /// Stores a copy of the primary's entry. Unlike a write, it ends no page and is not reported to the observer.
+    ///
+    /// It is ignored if this node holds the same item, or is fetching it. Storing a key twice would move it out of probation.
     pub fn store_copy(
         &self,
         table: &TableHandle,
-        key: CacheKey,
+        key: &CacheKey,
         item: CachedItem,
         age: Duration,
         now: Instant,
     ) {
-        let origin = if self.doubts.has(&key, now) { Origin::Doubted } else { Origin::Read };
-        let stored = StoredItem::new(table, item, origin, age, now);
-        let fences = self.shard(&key).lock();
-        if !fences.has_write(&key) {
-            self.store.insert(key, stored);
+        let origin = if table.is_doubted(key, now) { Origin::Doubted } else { Origin::Read };
+        let (generation, stored) =
+            (table.generation(), StoredItem::new(table, item, origin, age, now));
+        if self.held(table, key, now).is_some_and(|held| held.resembles(&stored.item)) {
+            return;
+        }
+        let fences = self.shard(key).lock();
+        if !fences.has_write(key) && !fences.will_store(key, generation) {
+            self.store.insert(&stored_key(generation, key.as_bytes()), stored);
         }
     }
 
@@ -270,25 +248,51 @@ impl<E: Clone> ItemCache<E> {
         self.shard(key).lock().has_write(key)
     }
 
-    /// Returns the keys of all stored entries, including those that are no longer valid.
-    pub fn keys(&self) -> Vec<CacheKey> {
-        self.store.keys()
+    /// Returns the keys of the entries, in slices. Those of dropped tables are left out.
+    pub fn scan(&self, generations: Arc<Generations>) -> Scan<CacheKey> {
+        let cache_keys = move |slice: Vec<Vec<u8>>| {
+            let census = generations.census();
+            let cache_key = |stored: &Vec<u8>| {
+                let (generation, rest) = split_stored(stored)?;
+                Some(CacheKey::new(census.table(generation)?.id(), |out| out.extend(rest)))
+            };
+            slice.iter().filter_map(cache_key).collect()
+        };
+        self.store.scan().map(cache_keys).boxed()
     }
 
-    /// Passes the entry of a key and its age to `tell`, if the entry is valid and not brief. This happens in the
+    /// Frees the memory of ended entries: see [`Store::reclaim`].
+    pub fn reclaim(&self, generations: &Generations, now: Instant) -> bool {
+        let census = generations.census();
+        let has_ended = |key: &[u8], stored: &StoredItem| {
+            let (generation, _) = split_stored(key).expect("a stored key begins with a generation");
+            census.has_ended(generation, |table| {
+                let (age, lifetimes) = (stored.age(now), table.lifetimes());
+                let expiry = match lifetimes.is_current(stored.expiry) {
+                    true => stored.expiry,
+                    false => lifetimes.expiry_of(&stored.item, age),
+                };
+                stored.is_too_old(table, self.ttl, age) || expiry.has_ended(age)
+            })
+        };
+        self.store.reclaim(&Sweep { drops: census.drops, has_ended: &has_ended })
+    }
+
+    /// Passes the entry of a key to `tell`, if the entry is valid and not brief. This happens in the
     /// critical section of the key.
     pub fn tell_held(
         &self,
         table: &TableHandle,
         key: &CacheKey,
         now: Instant,
-        tell: impl FnOnce(&CachedItem, Duration),
+        tell: impl FnOnce(&EntryCopy<'_>),
     ) {
         let _fences = self.shard(key).lock();
+        let generation = table.generation();
         if let Some(stored) = self.peek(table, key, now)
             && stored.origin != Origin::Doubted
         {
-            tell(&stored.item, stored.age(now));
+            tell(&EntryCopy { key, item: &stored.item, age: stored.age(now), table, generation });
         }
     }
 
@@ -303,43 +307,47 @@ impl<E: Clone> ItemCache<E> {
     }
 
     fn peek(&self, table: &TableHandle, key: &CacheKey, now: Instant) -> Option<StoredItem> {
-        self.valid(table, key.as_bytes(), self.store.peek(key.as_bytes())?, now)
+        let generation = table.generation();
+        let stored = self.store.peek(&stored_key(generation, key.as_bytes()))?;
+        self.valid((table, generation), key.as_bytes(), stored, now)
     }
 
-    /// Returns the entry unless it has ended.
+    /// Returns the entry, which was found under that generation of its table, unless it has ended.
     fn valid(
         &self,
-        table: &TableHandle,
+        (table, generation): (&TableHandle, u64),
         key: &[u8],
         mut stored: StoredItem,
         now: Instant,
     ) -> Option<StoredItem> {
         let (age, lifetimes) = (stored.age(now), table.lifetimes());
-        if stored.generation != table.generation()
-            || lifetimes.ttl_or(self.ttl).is_some_and(|ttl| age >= ttl)
-            || (stored.origin == Origin::Doubted && age >= BRIEF)
-        {
+        if stored.is_too_old(table, self.ttl, age) {
             return None;
         }
         if !lifetimes.is_current(stored.expiry) {
             stored.expiry = lifetimes.expiry_of(&stored.item, age);
-            self.keep_expiry(CacheKey::compact(key), &stored);
+            self.keep_expiry(generation, key, &stored);
         }
         (!stored.expiry.has_ended(age)).then_some(stored)
     }
 
     /// Saves a recomputed expiry, unless the key is locked. The next hit then computes it again.
     #[cold]
-    fn keep_expiry(&self, key: CacheKey, computed: &StoredItem) {
-        if let Some(_fences) = self.shard(&key).try_lock()
-            && let Some(stored) = self.store.peek(key.as_bytes())
+    fn keep_expiry(&self, generation: u64, key: &[u8], computed: &StoredItem) {
+        let Some(_fences) = self.shard_of(key).try_lock() else { return };
+        let key = stored_key(generation, key);
+        if let Some(stored) = self.store.peek(&key)
             && (stored.stored_at, &stored.item) == (computed.stored_at, &computed.item)
         {
-            self.store.insert(key, StoredItem { expiry: computed.expiry, ..stored });
+            self.store.insert(&key, StoredItem { expiry: computed.expiry, ..stored });
         }
     }
 
     fn shard(&self, key: &CacheKey) -> &Mutex<Fences<Flight<E>>> {
+        self.shard_of(key.as_bytes())
+    }
+
+    fn shard_of(&self, key: &[u8]) -> &Mutex<Fences<Flight<E>>> {
         let hash = self.hasher.hash_one(key);
         #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
         let index = hash as usize % SHARDS;
@@ -356,10 +364,10 @@ impl<E: Clone> ItemCache<E> {
             WriteOutcome::Unknown => (WriteEnd::Unknown, None),
         };
         if end == WriteEnd::Unknown {
-            self.doubts.add(key, LATE_WRITES_WITHIN, now);
+            table.doubt(Some(key), LATE_WRITES_WITHIN, now);
         }
         let image = image.map(|item| {
-            let origin = if self.doubts.has(key, now) { Origin::Doubted } else { Origin::Written };
+            let origin = if table.is_doubted(key, now) { Origin::Doubted } else { Origin::Written };
             StoredItem::new(table, item, origin, Duration::ZERO, now)
         });
         // For every other fill and write of the key, the verdict and the change are one step.
@@ -376,14 +384,14 @@ impl<E: Clone> ItemCache<E> {
                 // of a drop that comes now after this.
                 if table.generation() != *generation {
                     self.tell(key, None, now);
-                    self.store.remove(key.as_bytes());
+                    self.store.remove(&stored_key(table.generation(), key.as_bytes()));
                     return;
                 }
-                self.store.insert(key.clone(), StoredItem { generation: *generation, ..stored });
+                self.store.insert(&stored_key(*generation, key.as_bytes()), stored);
             }
             (WriteVerdict::Store, None) | (WriteVerdict::Drop, _) => {
                 self.tell(key, None, now);
-                self.store.remove(key.as_bytes());
+                self.store.remove(&stored_key(table.generation(), key.as_bytes()));
             }
             (WriteVerdict::Leave, _) => {}
         }

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::cell::Cell;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use stator_model::PrimaryKey;
 
 /// Length of the table id that every key begins with.
@@ -60,20 +61,15 @@ impl CacheKey {
         Self(Bytes::from(bytes))
     }
 
-    /// Shows `read` the bytes that [`Self::new`] would make, without an allocation.
-    pub fn borrowed<T>(
-        table: TableId,
-        write: impl FnOnce(&mut Vec<u8>),
-        read: impl FnOnce(&[u8]) -> T,
-    ) -> T {
+    /// Passes `look_up` a buffer with the table's id, to which it appends the rest of a key. That needs no allocation.
+    pub fn with_buffer<T>(table: TableId, look_up: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         thread_local! {
-            static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+        static BYTES: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
         }
         let mut bytes = BYTES.take();
         bytes.clear();
         bytes.extend_from_slice(table.as_bytes());
-        write(&mut bytes);
-        let found = read(&bytes);
+        let found = look_up(&mut bytes);
         BYTES.set(bytes);
         found
     }
@@ -98,11 +94,6 @@ impl CacheKey {
         self.0.get(TABLE_ID_BYTES).is_some_and(u8::is_ascii_uppercase)
     }
 
-    /// Returns the bytes in an allocation of exactly their length.
-    pub(super) fn compact(bytes: &[u8]) -> Self {
-        Self(Bytes::copy_from_slice(bytes))
-    }
-
     /// Reads a key that another node has sent, with its table; `None` if there are too few bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<(TableId, Self)> {
         let table = TableId(*bytes.first_chunk()?);
@@ -119,13 +110,24 @@ impl Borrow<[u8]> for CacheKey {
 
 /// The cache key of an item.
 pub fn item_key(table: TableId, key: &PrimaryKey) -> CacheKey {
-    CacheKey::new(table, |out| write_item_key(key, out))
+    CacheKey::new(table, |out| {
+        key.encode_partition(out);
+        key.encode_sort(out);
+    })
 }
 
-/// Appends the part of a cache key that follows the table id.
-pub fn write_item_key(key: &PrimaryKey, out: &mut Vec<u8>) {
-    key.encode_partition(out);
-    key.encode_sort(out);
+/// Returns the key under which a store holds the entry of `key`: the table's generation in place of its id.
+///
+/// No generation is given twice, so it names the table, too. It is half as long as the id, and the entry need not hold it.
+pub(super) fn stored_key(generation: u64, key: &[u8]) -> SmallVec<[u8; 128]> {
+    let mut stored = SmallVec::from_slice(&generation.to_be_bytes());
+    stored.extend_from_slice(key.split_at(TABLE_ID_BYTES).1);
+    stored
+}
+
+/// Returns the generation in a [`stored_key`], and the rest of the key.
+pub(super) fn split_stored(stored: &[u8]) -> Option<(u64, &[u8])> {
+    stored.split_first_chunk().map(|(generation, rest)| (u64::from_be_bytes(*generation), rest))
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@
 
 #![expect(missing_docs, reason = "only the other crates of the cache use these items")]
 
+mod doubts;
 pub mod entry;
 pub mod fences;
 pub mod generations;
@@ -56,8 +57,8 @@ mod model_test;
 pub use self::entry::CachedItem;
 pub use self::generations::{Generations, TableHandle};
 pub use self::item_cache::{
-    Age, FillStart, FillTicket, ItemCache, Observer, WriteOutcome, WriteTicket,
+    Age, EntryCopy, FillStart, FillTicket, ItemCache, Observer, WriteOutcome, WriteTicket,
 };
-pub use self::key::{CacheKey, TableId, item_key, write_item_key};
+pub use self::key::{CacheKey, TableId, item_key};
 pub use self::page_scope::{PageScope, Partition};
 pub use self::query_cache::{PageFillStart, PageTicket, QueryCache, QueryPage};

@@ -1,20 +1,18 @@
-//! What ends an item's entry before the cache's TTL: the settings of its table, and a write that may still take effect.
+//! What ends an item's entry before the cache's TTL: the settings of its table.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::RwLock;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use stator_kit::clock::SharedClock;
-use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::entry::CachedItem;
-use super::key::CacheKey;
 
 /// The lifetime of an entry whose item may change at any moment without the cache's knowledge.
 pub const BRIEF: Duration = Duration::from_secs(2);
@@ -25,9 +23,6 @@ pub const LATE_WRITES_WITHIN: Duration = Duration::from_secs(30);
 /// DynamoDB never deletes an item whose timestamp is more than five years old.
 const IGNORED_BEYOND_SECONDS: f64 = 5.0 * 365.0 * 86_400.0;
 
-/// Doubted keys that are remembered. With more of them, every key is doubted.
-const DOUBTS_MAX: usize = 65_536;
-
 /// The number of milliseconds that stands for an entry without expiry.
 const NEVER: u32 = u32::MAX;
 
@@ -36,8 +31,10 @@ const NEVER: u32 = u32::MAX;
 pub struct Lifetimes {
     /// The table's own item TTL. 0 means that it has none, and `u64::MAX` that its entries do not expire.
     ttl_millis: AtomicU64,
+    /// The table's query TTL, from its first use on. Only the sweep reads it: a lookup names the TTL itself.
+    page_ttl: OnceLock<Duration>,
     /// Changes with `attribute`. It is 0 while the table has never had one.
-    version: AtomicU32,
+    version: AtomicU16,
     attribute: RwLock<TtlAttribute>,
 }
 
@@ -54,10 +51,13 @@ pub enum TtlAttribute {
 }
 
 /// When the TTL attribute of an item ends its entry.
+///
+/// It is packed into six bytes, because every entry has one.
 #[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed(2))]
 pub(super) struct Expiry {
     /// The version of the table's settings that this was computed from.
-    version: u32,
+    version: u16,
     /// The age at which the entry ends, or [`NEVER`].
     age_millis: u32,
 }
@@ -67,6 +67,15 @@ impl Lifetimes {
     pub fn set_ttl(&self, ttl: Option<Duration>) {
         let millis = ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok());
         self.ttl_millis.store(millis.map_or(u64::MAX, |millis| millis.max(1)), Ordering::Relaxed);
+    }
+
+    /// Records the table's query TTL.
+    pub fn set_page_ttl(&self, ttl: Duration) {
+        self.page_ttl.get_or_init(|| ttl);
+    }
+
+    pub(super) fn page_ttl(&self) -> Option<Duration> {
+        self.page_ttl.get().copied()
     }
 
     /// Returns the table's item TTL, or else `default`.
@@ -138,39 +147,6 @@ impl Expiry {
     }
 }
 
-/// The keys whose items may still be changed by a write of unknown outcome.
-#[derive(Default)]
-pub(super) struct Doubts(RwLock<DoubtedKeys>);
-
-#[derive(Default)]
-struct DoubtedKeys {
-    /// When each doubt ends, by the hash of the key.
-    ends: BTreeMap<u64, Instant>,
-    /// Until when every key is doubted, because there were too many.
-    all_until: Option<Instant>,
-}
-
-impl Doubts {
-    pub(super) fn add(&self, key: &CacheKey, lasts: Duration, now: Instant) {
-        let (mut keys, until) = (self.0.write(), now + lasts);
-        if keys.ends.len() >= DOUBTS_MAX {
-            keys.ends.retain(|_, end| now < *end);
-            if keys.ends.len() >= DOUBTS_MAX / 2 {
-                keys.all_until = keys.ends.values().max().copied().max(keys.all_until);
-                keys.ends.clear();
-            }
-        }
-        let end = keys.ends.entry(xxh3_64(key.as_bytes())).or_insert(until);
-        *end = until.max(*end);
-    }
-
-    pub(super) fn has(&self, key: &CacheKey, now: Instant) -> bool {
-        let keys = self.0.read();
-        let own = keys.ends.get(&xxh3_64(key.as_bytes())).copied();
-        own.max(keys.all_until).is_some_and(|end| now < end)
-    }
-}
-
 /// Returns the attribute `name` of an item's JSON, if it is a number.
 fn number_in(item: &[u8], name: &str) -> Option<f64> {
     #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -193,7 +169,6 @@ mod tests {
     use stator_kit::clock::WallClock;
 
     use super::*;
-    use crate::TableId;
 
     struct Fixed;
 
@@ -217,20 +192,7 @@ mod tests {
         ] {
             let item = CachedItem::from_item_json(json.as_bytes());
             let expiry = lifetimes.expiry_of(&item, Duration::from_secs(10));
-            assert_eq!(expiry.age_millis, age_millis, "{json}");
+            assert_eq!({ expiry.age_millis }, age_millis, "{json}");
         }
-    }
-
-    #[test]
-    fn too_many_doubts_become_one_doubt_of_every_key() {
-        let key = |n: usize| {
-            CacheKey::new(TableId::from_bytes([0; 16]), |out| out.extend(n.to_be_bytes()))
-        };
-        let (doubts, now) = (Doubts::default(), Instant::now());
-        doubts.add(&key(0), BRIEF, now);
-        assert!(doubts.has(&key(0), now) && !doubts.has(&key(1), now));
-        (1..=DOUBTS_MAX).for_each(|n| doubts.add(&key(n), BRIEF, now));
-        assert_eq!(doubts.0.read().ends.len(), 1);
-        assert!(doubts.has(&key(0), now) && !doubts.has(&key(0), now + BRIEF));
     }
 }

@@ -162,7 +162,7 @@ impl World {
         let driven = moka_bytes.is_none().then(Arc::<DrivenStore>::default);
         let store: Box<dyn Store<StoredItem>> = match (&driven, moka_bytes) {
             (Some(driven), _) => Box::new(Arc::clone(driven)),
-            (None, bytes) => Box::new(MokaStore::new(bytes.unwrap_or(0))),
+            (None, bytes) => Box::new(MokaStore::new(bytes.unwrap_or(0), None)),
         };
         let cache = ItemCache::new(store, Some(TTL));
         cache.plant(bug);
@@ -213,8 +213,10 @@ impl World {
             }
             42..94 => self.advance(),
             94..96 => {
+                // A sweep must remove no entry that could still be served.
+                self.cache.reclaim(&self.generations, self.now);
                 if let Some(key) = self.driven.as_ref().and_then(|driven| driven.evict(0)) {
-                    self.model(key.as_bytes()[16]).held_until = None;
+                    self.model(key[0]).held_until = None;
                 }
                 Ok(())
             }

@@ -31,7 +31,7 @@ pub enum PageScope {
 
 /// The hash of a table id and a partition key. It is the same on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Partition(u64);
+pub struct Partition(pub(super) u64);
 
 impl Partition {
     /// Returns the partition of an item's cache key, which need not have its sort key. `None` if it has no partition key.

@@ -14,37 +14,48 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use parking_lot::Mutex;
+use stator_dax_codec::native::NO_ERROR;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::generations::{PageStamp, TableHandle};
+use super::generations::{Generations, PageStamp, TableHandle};
 use super::key::CacheKey;
 use super::lifetimes::BRIEF;
 use super::page_scope::PageScope;
-use super::store::{Store, Usage, Weigh};
+use super::store::{Scan, Store, Sweep, Usage, Weigh};
 
 /// How long a global index is assumed to lag behind its table at most.
 const INDEX_LAG: Duration = Duration::from_secs(5);
 /// The lifetime of a page with [`PageScope::Unreported`]. It is within the delay that a sidecar promises.
 const UNREPORTED_FOR: Duration = Duration::from_secs(1);
 
-/// A page as the upstream answered it, without `ConsumedCapacity`.
+/// A page without `ConsumedCapacity`, in one encoding. The two protocols have different keys, so no page needs both.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueryPage {
-    /// The answer's JSON object.
-    pub body: Bytes,
-    /// CRC-32 (IEEE) of `body`.
-    pub crc32: u32,
-    /// The same answer in the native protocol, from the first hit in that protocol on. `body` stays, because other nodes get
-    /// their copy in JSON: they may lack the attribute lists that this refers to.
-    pub native: Option<Bytes>,
+pub enum QueryPage {
+    /// As the upstream answered it. A page of the native protocol stays so until its first hit.
+    Json {
+        body: Bytes,
+        /// CRC-32 (IEEE) of `body`.
+        crc32: u32,
+    },
+    /// An answer of the native protocol.
+    Native(Bytes),
 }
 
 impl QueryPage {
-    /// Makes a page of an answer's JSON, and computes its checksum.
+    /// Makes a page of an answer in either encoding. Those of the native protocol begin with a byte that JSON cannot have.
     pub fn new(body: Bytes) -> Self {
-        Self { crc32: crc32fast::hash(&body), body, native: None }
+        match body.first() {
+            Some(&NO_ERROR) => Self::Native(body),
+            _ => Self::Json { crc32: crc32fast::hash(&body), body },
+        }
+    }
+
+    pub fn bytes(&self) -> &Bytes {
+        let (Self::Json { body, .. } | Self::Native(body)) = self;
+        body
     }
 }
 
@@ -62,6 +73,8 @@ struct PageRead {
     stamp: PageStamp,
     /// For a lagging index: the table's count of writes, if the index had caught up with all of them.
     settled_writes: Option<u64>,
+    /// Whether a write of unknown outcome could still change the page. It then lives for [`BRIEF`].
+    is_doubted: bool,
 }
 
 impl PageRead {
@@ -70,7 +83,9 @@ impl PageRead {
             PageScope::LaggingIndex(_) => table.unwritten_for(INDEX_LAG, now),
             _ => None,
         };
-        Self { began: now, scope, stamp: table.page_stamp(scope), settled_writes }
+        // In this order: a write is doubted before it changes the stamp.
+        let (stamp, is_doubted) = (table.page_stamp(scope), table.is_page_doubted(scope, now));
+        Self { began: now, scope, stamp, settled_writes, is_doubted }
     }
 
     fn age(&self, now: Instant) -> Duration {
@@ -80,6 +95,7 @@ impl PageRead {
     /// Whether the page may be served, apart from its TTL.
     fn is_current(&self, table: &TableHandle, now: Instant) -> bool {
         self.stamp == table.page_stamp(self.scope)
+            && (!self.is_doubted || self.age(now) < BRIEF)
             && match self.scope {
                 PageScope::Ttl | PageScope::Table | PageScope::Partition(_) => true,
                 PageScope::LaggingIndex(_) => {
@@ -93,7 +109,7 @@ impl PageRead {
 impl Weigh for StoredPage {
     fn heap_bytes(&self) -> usize {
         // The store's overhead is that of an item, which has a smaller value and no `Bytes`.
-        self.page.body.len() + self.page.native.as_ref().map_or(0, Bytes::len) + size_of::<Self>()
+        self.page.bytes().len() + size_of::<Self>()
     }
 }
 
@@ -161,24 +177,37 @@ impl<E: Clone> QueryCache<E> {
         PageFillStart::Lead(PageTicket { cache, table, key, read, sender })
     }
 
-    /// Adds the answer in the native protocol to the page `held`, if the cache still holds it.
+    /// Replaces the page `held` by its answer in the native protocol, if the cache still holds it.
     ///
     /// This may overwrite a page that a fill stores just now. That costs a miss at most, because `held` keeps its stamp and its age.
-    pub fn add_native(&self, key: CacheKey, held: &QueryPage, native: &[u8]) {
-        let is_held = |stored: &StoredPage| stored.page.body.as_ptr() == held.body.as_ptr();
-        if let Some(mut stored) = self.store.peek(key.as_bytes()).filter(is_held) {
+    pub fn reencode(&self, key: &CacheKey, held: &QueryPage, native: &[u8]) {
+        let is_held = |stored: &StoredPage| stored.page.bytes().as_ptr() == held.bytes().as_ptr();
+        if let Some(stored) = self.store.peek(key.as_bytes()).filter(is_held) {
             // The encoder's buffer may be much larger than the answer, and the cache counts only lengths.
-            stored.page.native = Some(Bytes::copy_from_slice(native));
-            self.store.insert(key, stored);
+            let page = QueryPage::Native(Bytes::copy_from_slice(native));
+            self.store.insert(key.as_bytes(), StoredPage { page, ..stored });
         }
     }
 
-    /// Returns the keys of all stored pages, including those that are no longer valid.
-    pub fn keys(&self) -> Vec<CacheKey> {
-        self.store.keys()
+    /// Returns the keys of all stored pages in slices, including those that have ended.
+    pub fn scan(&self) -> Scan<CacheKey> {
+        let cache_key = |stored: &Vec<u8>| Some(CacheKey::from_bytes(stored)?.1);
+        self.store.scan().map(move |slice| slice.iter().filter_map(cache_key).collect()).boxed()
     }
 
-    /// Returns a page for another node, with its scope and its age, unless a write has ended it.
+    /// Frees the memory of ended pages: see [`Store::reclaim`].
+    pub fn reclaim(&self, generations: &Generations, now: Instant) -> bool {
+        let census = generations.census();
+        let has_ended = |_: &[u8], StoredPage { read, .. }: &StoredPage| {
+            census.has_ended(read.stamp.generation, |table| {
+                table.lifetimes().page_ttl().is_some_and(|ttl| read.age(now) >= ttl)
+                    || !read.is_current(table, now)
+            })
+        };
+        self.store.reclaim(&Sweep { drops: census.drops, has_ended: &has_ended })
+    }
+
+    /// Returns a page for another node, with its scope and its age, unless it has ended or lives only briefly.
     pub fn copy(
         &self,
         table: &TableHandle,
@@ -186,22 +215,22 @@ impl<E: Clone> QueryCache<E> {
         now: Instant,
     ) -> Option<(QueryPage, PageScope, Duration)> {
         let StoredPage { page, read } = self.store.peek(key.as_bytes())?;
-        read.is_current(table, now).then(|| (page, read.scope, read.age(now)))
+        (read.is_current(table, now) && !read.is_doubted).then(|| (page, read.scope, read.age(now)))
     }
 
     /// Stores the primary's page. This node must have applied exactly the writes that the primary had when it made the copy.
     pub fn store_copy(
         &self,
         table: &TableHandle,
-        key: CacheKey,
+        key: &CacheKey,
         copy: (QueryPage, PageScope, Duration),
         now: Instant,
     ) {
         let (page, scope, age) = copy;
         if let Some(began) = now.checked_sub(age) {
             let read =
-                PageRead { began, scope, stamp: table.page_stamp(scope), settled_writes: None };
-            self.store.insert(key, StoredPage { page, read });
+                PageRead { began, settled_writes: None, ..PageRead::begin(table, scope, now) };
+            self.store.insert(key.as_bytes(), StoredPage { page, read });
         }
     }
 
@@ -228,7 +257,7 @@ impl<E: Clone> PageTicket<E> {
             && self.read.is_current(&self.table, now)
         {
             let stored = StoredPage { page: page.clone(), read: self.read };
-            self.cache.store.insert(self.key.clone(), stored);
+            self.cache.store.insert(self.key.as_bytes(), stored);
         }
         self.sender.send_replace(Some(result));
     }

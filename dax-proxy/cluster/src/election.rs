@@ -141,6 +141,11 @@ impl View {
         }
     }
 
+    /// Returns the view of a node that follows `holder` without reading a lease.
+    pub(super) fn without_lease(holder: String) -> Self {
+        Self::Other { holder, read_at: None, in_sync: Vec::new(), wants_vouchers: false }
+    }
+
     /// The primary and the replicas that may take over with their entries, as the lease names them.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         let (holder, in_sync) = match self {

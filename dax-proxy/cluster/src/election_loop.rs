@@ -11,6 +11,7 @@ use super::election::{
     Attempt, CALL_TIMEOUT, LEASES_OVER, LeaseError, LeaseRecord, LeaseStore, ROUND, Roster, Step,
     View,
 };
+use super::journal::Journal;
 use super::message::{CacheChange, Goodbye};
 use super::replica::GIVEN_UP_AFTER;
 
@@ -72,16 +73,17 @@ impl Cluster {
         let rounds = async {
             if primary == self.me.name {
                 // Replicas may have leases of an earlier process.
-                sleep(LEASES_OVER).await;
-                self.lead(None, true, 0);
-            } else {
-                let (read_at, in_sync) = (None, Vec::new());
-                *self.view.lock() =
-                    View::Other { holder: primary, read_at, in_sync, wants_vouchers: false };
+                let ((), claim) = tokio::join!(biased; sleep(LEASES_OVER), self.may_lead(None));
+                if claim.is_some() {
+                    self.lead(None, None, 0);
+                }
             }
             let mut hits = HitsLog::new();
             loop {
                 hits.note(self.may_hit(Instant::now()));
+                if !self.is_holder() && !self.follows_rival().await {
+                    self.follow_fixed(&primary).await;
+                }
                 // No replica takes over, so the list need not be written anywhere.
                 let (in_sync, removals) = self.sessions.in_sync();
                 self.heard_of(in_sync.iter().chain(self.view.lock().clone().names()));
@@ -93,13 +95,26 @@ impl Cluster {
         self.leave_cluster(self.stop_serving()).await;
     }
 
+    /// Becomes the primary if this node is `primary`, and else follows that one.
+    async fn follow_fixed(&self, primary: &str) {
+        if primary != self.me.name {
+            self.set_view(View::without_lease(primary.to_owned()));
+        } else if let Some(_claim) = self.may_lead(None).await {
+            self.lead(None, None, 0);
+        }
+    }
+
     /// Makes the calls that are due: at most one read, and then one write.
     async fn round(&self, store: &dyn LeaseStore) {
         if self.sessions.has_lapsed(Instant::now()) {
+            self.candidate.lock().lapsed();
             self.step_down();
         }
+        if !self.is_holder() && self.follows_rival().await {
+            return;
+        }
         let is_retiring = self.retiring.load(Ordering::Acquire);
-        if is_retiring && self.is_holder() && !self.sessions.in_sync().0.is_empty() {
+        if is_retiring && self.is_holder() && self.sessions.has_warm_replica() {
             self.hand_over(store).await;
         }
         let stands = self.is_holder() || !is_retiring;
@@ -112,7 +127,14 @@ impl Cluster {
             (step, desired, removals) = self.next_step(stands);
         }
         match step {
-            Step::Write(attempt) => self.write_lease(store, attempt, removals).await,
+            Step::Write(attempt) if self.is_holder() => {
+                self.write_lease(store, attempt, removals).await
+            }
+            Step::Write(attempt) => {
+                if let Some(_claim) = self.may_lead(Some(&attempt)).await {
+                    self.write_lease(store, attempt, removals).await;
+                }
+            }
             Step::Create => drop(within_timeout(store.write(LeaseRecord::default(), None)).await),
             Step::Keep => {
                 self.sessions.with_mandate(|mandate| mandate.listed(&desired));
@@ -147,7 +169,7 @@ impl Cluster {
         if !candidate.holds() {
             self.step_down();
             self.heard_of(view.names());
-            *self.view.lock() = view;
+            self.set_view(view);
         }
         true
     }
@@ -162,26 +184,41 @@ impl Cluster {
         };
         self.sessions.with_mandate(|mandate| mandate.listed(&record.roster));
         self.sessions.listed(removals);
-        let epoch = record.transitions;
+        let (epoch, heirs) =
+            (record.transitions, is_in_sync.then(|| record.roster.in_sync.clone()));
         let until = self.candidate.lock().written(record, version, sent);
-        self.lead(Some(until), is_in_sync, epoch);
+        self.lead(Some(until), heirs, epoch);
     }
 
-    /// This node holds the lease until `until`; `None`: for ever.
-    pub(super) fn lead(&self, until: Option<Instant>, is_in_sync: bool, epoch: u64) {
+    /// This node holds the lease until `until`; `None`: for ever. `heirs` are the replicas in sync, if this node is in sync, too.
+    pub(super) fn lead(&self, until: Option<Instant>, heirs: Option<Vec<String>>, epoch: u64) {
         let now = Instant::now();
         *self.view.lock() = View::Mine;
         if !self.is_holder() {
             self.role.stop_hits();
             // Entries may be older than writes that this node was not sent.
-            let warm = is_in_sync && self.role.is_clean();
+            let has_followed_rival = self.leave_rival();
+            let warm = heirs.is_some() && !has_followed_rival && self.role.is_clean();
             if !warm {
+                self.sessions.with_journal(|journal| *journal = Journal::default());
                 self.caches.apply(&CacheChange::DropAll, now);
             }
             info!(epoch, warm, "this node is the primary");
+            self.wants_survey.notify_one();
         }
         self.role.become_primary();
-        self.sessions.hold(until, now);
+        self.sessions.hold(until, now, |journal| {
+            journal.lead(self.random.next_u64(), heirs.unwrap_or_default())
+        });
+    }
+
+    /// Records who the primary is. If that has changed, this node joins it at once.
+    pub(super) fn set_view(&self, view: View) {
+        let mut current = self.view.lock();
+        if current.names().next() != view.names().next() {
+            self.has_new_primary.notify_one();
+        }
+        *current = view;
     }
 
     /// Stops being the primary, if this node is.

@@ -6,15 +6,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::forward::{Forward, Forwarded};
 use super::message::{Call, Warm};
-use super::transport::call;
+use super::transport::{PeerError, call};
 use super::{Cluster, PEER_TIMEOUT};
 
 /// How long a replica waits for the primary's answer to a fill, before it reads from the upstream itself.
 const FILL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting replica checks its lease, or asks whether it has all entries.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// A primary that leaves this many [`Warm`] calls in a row unanswered is taken for release 0.4.
-const UNANSWERED_MAX: u32 = 3;
 
 /// The session under which a replica may store the primary's entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,17 +69,17 @@ impl Cluster {
 
     /// In each session, asks the primary for its pages, and then whether this node has everything. It never returns.
     pub(super) async fn follow_warming(&self) {
-        let mut unanswered = 0;
         loop {
             sleep(CHECK_EVERY).await;
-            let Some(session) = self.role.cold_session() else { continue };
-            let answer = self
-                .ask_primary(&Warm { session, pages: self.caches.page_rules() }, PEER_TIMEOUT)
-                .await;
-            unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
-            if answer == Some(true) || unanswered >= UNANSWERED_MAX {
+            let Some((session, primary)) = self.role.primary().filter(|_| self.is_warming()) else {
+                continue;
+            };
+            let Some(peer) = self.peers.get(primary) else { continue };
+            let warm = Warm { session, pages: self.caches.page_rules() };
+            let answer = call(self.transport.as_ref(), peer, &warm, PEER_TIMEOUT).await;
+            // Release 0.4 cannot say when its copy is complete.
+            if matches!(answer, Ok(true) | Err(PeerError::Unsupported)) {
                 self.role.warmed(session);
-                unanswered = 0;
             }
         }
     }
@@ -93,5 +91,10 @@ impl Cluster {
         };
         session.want_pages(warm.pages == self.caches.page_rules());
         session.is_warm()
+    }
+
+    /// Whether this node would still have its entries as the primary, and all of them.
+    pub(super) fn is_warm(&self) -> bool {
+        self.role.is_warm() && self.role.is_clean()
     }
 }

@@ -8,8 +8,9 @@
 //! 1. *Writes go through the primary.* Replicas forward the whole request, with the caller that they have verified.
 //! 2. *A write is acknowledged when no node can serve the old item any more*: every replica in session has stored the
 //!    new one or dropped the key, or its lease has run out and it gets no other ([`primary`]).
-//! 3. *A replica serves hits only under a lease*, counted from when it asked ([`role`]). A session begins without
-//!    entries: those that the replica held, and its fills in flight, belong to another generation of every table.
+//! 3. *A replica serves hits only under a lease*, counted from when it asked ([`role`]). It gets none before it has
+//!    applied every change that it has missed. The primary replays those from its [`journal`], or else the replica drops all its
+//!    entries and its fills in flight.
 //! 4. *The primary serves hits and acknowledges writes only while no other node can have taken over* ([`election`]), and
 //!    grants no lease beyond that. So no node serves hits at the moment when another takes over. The new primary keeps its
 //!    entries if the lease lists it as in sync, else it drops them. This is safe, because the old primary took a
@@ -19,8 +20,10 @@
 //!    when the write is settled: by the primary, if there is one by then, or because every other node has dropped the
 //!    key and says that it is not the primary. A node that can find out neither refuses writes before it sends them. So
 //!    does a node that finds the holder of the lease refusing connections.
+//! 6. *No node becomes the primary while a peer is one by other flags* ([`survey`]).
 //!
-//! A replica fills its missing items from the primary ([`fills`]). Each node fetches its own pages of Query and Scan, and a
+//! The primary sends what it fills to all replicas, and a replica fills its missing items from the primary ([`fills`]).
+//! Each node fetches its own pages of Query and Scan, and a
 //! replica that joins gets those of the primary. Every change of an item also ends the pages that depend on it.
 //!
 //! # Cost
@@ -31,12 +34,14 @@
 
 #![expect(missing_docs, reason = "only the other crates of the cache use these items")]
 
+mod acquaintances;
 mod attribute_lists;
 pub mod election;
 mod election_loop;
 mod fills;
 pub mod forward;
 mod handover;
+mod journal;
 #[cfg(feature = "kubernetes")]
 pub mod kubernetes;
 pub mod message;
@@ -46,6 +51,7 @@ pub mod peer_server;
 mod primary;
 mod replica;
 mod role;
+mod survey;
 mod table_lease;
 pub mod transport;
 mod vouching;
@@ -58,15 +64,18 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use stator_dax_cache::CacheKey;
+use stator_dax_cache::{CacheKey, EntryCopy};
 use stator_kit::rng::SharedRandom;
 use stator_kit::task::TaskOwner;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::acquaintances::Acquaintances;
 use self::election::{Candidate, Electorate, View};
 pub use self::forward::{Forward, ForwardError, Purpose};
 pub use self::message::{
-    CacheChange, Covers, Fill, FillOfTable, Filled, Member, PageRules, Streams, TableIdentity,
+    AllLists, CacheChange, Covers, Fill, FillOfTable, Filled, Member, PageRules, Settings, Streams,
+    TableIdentity,
 };
 use self::message::{Call, Identify};
 use self::peer::Peer;
@@ -74,6 +83,7 @@ pub use self::peer_server::{PeerHandler, serve};
 pub use self::primary::ReplicaSessions;
 pub use self::role::Caches;
 use self::role::Role;
+use self::survey::Stance;
 pub use self::table_lease::TableLease;
 pub use self::transport::{HttpTransport, Transport};
 use self::transport::{PeerError, call};
@@ -100,6 +110,11 @@ pub struct Cluster {
     /// Lock order: lock this before any other field.
     candidate: Mutex<Candidate>,
     view: Mutex<View>,
+    /// Notified when `view` names another primary.
+    has_new_primary: Notify,
+    acquaintances: Mutex<Acquaintances>,
+    stance: Mutex<Stance>,
+    wants_survey: Notify,
     /// By the node's name.
     last_heard: Mutex<BTreeMap<String, LastHeard>>,
     /// This node is about to stop. Clients are not told of it, and it gives up being the primary if a replica can take over.
@@ -110,6 +125,7 @@ pub struct Cluster {
 pub struct ClusterParts {
     pub me: Member,
     pub peers: Vec<Peer>,
+    pub settings: Settings,
     pub sessions: Arc<ReplicaSessions>,
     pub caches: Arc<dyn Caches>,
     pub transport: Arc<dyn Transport>,
@@ -119,7 +135,8 @@ pub struct ClusterParts {
 
 impl Cluster {
     pub fn new(parts: ClusterParts) -> Arc<Self> {
-        let ClusterParts { me, mut peers, sessions, caches, transport, random, tasks } = parts;
+        let ClusterParts { me, mut peers, settings, sessions, caches, transport, random, tasks } =
+            parts;
         peers.retain(|peer| peer.name != me.name);
         #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
         let process = random.next_u128() as u64;
@@ -134,6 +151,10 @@ impl Cluster {
             random,
             tasks,
             view: Mutex::new(View::Unknown),
+            has_new_primary: Notify::new(),
+            acquaintances: Mutex::new(Acquaintances::new(settings)),
+            stance: Mutex::default(),
+            wants_survey: Notify::new(),
             last_heard: Mutex::default(),
             retiring: AtomicBool::new(false),
         })
@@ -141,6 +162,9 @@ impl Cluster {
 
     /// Starts to take part, until the owner's token is cancelled.
     pub fn start(self: &Arc<Self>, electorate: Electorate) {
+        if let Electorate::Fixed(primary) = &electorate {
+            self.acquaintances.lock().set_fixed(primary.clone());
+        }
         let cluster = Arc::clone(self);
         self.tasks.spawn("election", async move {
             match electorate {
@@ -155,10 +179,11 @@ impl Cluster {
         let cluster = Arc::clone(self);
         self.tasks.spawn("replica", async move {
             tokio::select! {
-                biased;
-                () = cluster.keep_session() => {}
-                () = cluster.follow_warming() => {}
-            }
+                            biased;
+                            () = cluster.keep_session() => {}
+                            () = cluster.follow_warming() => {}
+            () = cluster.compare_with_peers() => {}
+                        }
         });
     }
 
@@ -209,7 +234,7 @@ impl Cluster {
     /// If this node is the primary, it sends the replicas what it holds under a key.
     pub fn tell_held(&self, key: &CacheKey) {
         let now = Instant::now();
-        let tell = |change: &CacheChange| self.sessions.publish(change, now);
+        let tell = |copy: &EntryCopy<'_>| self.sessions.send_copy(copy, now);
         self.caches.tell(key, now, &tell);
     }
 

@@ -3,9 +3,13 @@
 //! A message is the body of a POST to the path of its call; see [`stator_dax_codec::message`] and `docs/internals/formats.md`.
 //! [`Forward`](super::Forward) is not one of them: it carries a client's request as it is.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use stator_dax_cache::TableId;
+use stator_dax_cache::{EntryCopy, TableId};
 
 /// The largest message in bytes. A batch of changes ends at a megabyte, unless one change alone is larger.
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -39,6 +43,28 @@ impl CacheChange {
     /// All entries of the table may be old.
     pub fn of_table(table: TableId) -> Self {
         Self::DropTable { table: *table.as_bytes() }
+    }
+
+    /// The change that copies an item or a page of this age.
+    pub fn of_copy(key: &[u8], value: Option<Vec<u8>>, age: Duration) -> Self {
+        // An age of 0 would mark a write.
+        let age_millis = u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1);
+        Self::Store { key: key.to_vec(), item: value, age_millis }
+    }
+
+    /// The change that copies an item; `None` if its table has been dropped.
+    pub fn of_entry(copy: &EntryCopy<'_>) -> Option<Self> {
+        let item = || copy.item.item_json().map(Cow::into_owned);
+        copy.is_current().then(|| Self::of_copy(copy.key.as_bytes(), item(), copy.age))
+    }
+
+    /// Returns what a node must drop if it has missed this change; `None` for a copy, which changes nothing.
+    pub fn invalidation(&self) -> Option<Self> {
+        match self {
+            Self::Store { key, age_millis: 0, .. } => Some(Self::Drop { key: key.clone() }),
+            Self::Store { .. } => None,
+            Self::Drop { .. } | Self::DropTable { .. } | Self::DropAll => Some(self.clone()),
+        }
     }
 
     /// Bytes that the change takes in a queue.
@@ -397,6 +423,102 @@ pub struct Filled {
     pub is_brief: bool,
 }
 
+/// A point in the changes of the whole cluster. A node at this position has applied every change up to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// A random number that the primary has chosen for its tenure.
+    pub history: u64,
+    /// The number of the last change. A primary that keeps its entries continues its predecessor's numbers.
+    pub number: u64,
+}
+
+/// A [`Join`] by a replica that keeps its entries if the primary knows what it has missed. Release 0.5 lacks this call and the
+/// following ones.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Resume {
+    pub join: Join,
+    /// `None`: the replica has no entries to keep.
+    pub position: Option<Position>,
+    /// Whether the replica has completed a copy of a primary's entries.
+    pub is_warm: bool,
+}
+
+/// Answers [`Resume`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Resumption {
+    /// The primary replays what the replica has missed, and grants no lease before that is applied.
+    FromPosition,
+    /// The replica must drop its entries before it asks for a lease.
+    FromNothing,
+    NotPrimary,
+    /// See [`Admission::Unreachable`].
+    Unreachable,
+}
+
+impl Call for Resume {
+    const PATH: &'static str = "/v1/resume";
+    type Answer = Resumption;
+}
+
+/// An [`Apply`] in a session that began with [`Resume`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Replicate {
+    pub apply: Apply,
+    /// The replica's position after these changes. `None` while it still lacks earlier ones.
+    pub position: Option<Position>,
+}
+
+impl Call for Replicate {
+    const PATH: &'static str = "/v1/replicate";
+    type Answer = Applied;
+}
+
+/// A node describes itself to a peer, which answers with its own profile.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Profile {
+    /// Name among the peers.
+    pub name: String,
+    pub settings: Settings,
+    pub claim: Claim,
+    /// Whether the node has all entries, and would take over with them.
+    pub is_warm: bool,
+}
+
+/// What all nodes of a cluster should agree on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The flags that choose the primary, as a user would write them.
+    pub election: String,
+    /// The values of other flags, by flag.
+    pub flags: BTreeMap<String, String>,
+}
+
+/// How close a node is to being the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Claim {
+    None,
+    /// It may become the primary without asking its peers again.
+    Candidate,
+    Primary,
+}
+
+impl Call for Profile {
+    const PATH: &'static str = "/v1/profile";
+    type Answer = Profile;
+}
+
+/// Asks for the attribute lists with an id above `after`, in the order of their ids.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct AllLists {
+    pub after: i64,
+}
+
+impl Call for AllLists {
+    const PATH: &'static str = "/v1/lists/all";
+    /// The attribute names of the next lists. Empty after the last one.
+    type Answer = Vec<Vec<String>>;
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -445,6 +567,10 @@ mod tests {
         hold::<Doubt>();
         hold::<Streams>();
         hold::<Covers>();
+        hold::<Resume>();
+        hold::<Replicate>();
+        hold::<Profile>();
+        hold::<AllLists>();
         stator_dax_codec::frozen::hold::<Fill>("/v1/fill");
         stator_dax_codec::frozen::hold::<Filled>("/v1/fill answer");
         stator_dax_codec::frozen::hold::<(stator_dax_cache::PageScope, Vec<u8>)>("/v1/apply page");

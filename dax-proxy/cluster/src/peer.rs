@@ -21,7 +21,7 @@ impl FromStr for Peer {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bad = || PeerFormatError(text.to_owned());
-        let (name, address) = text.split_once('=').ok_or_else(bad)?;
+        let (name, address) = text.trim().split_once('=').ok_or_else(bad)?;
         let authority: http::uri::Authority = address.parse().map_err(|_| bad())?;
         let named = !name.is_empty() && !name.contains(char::is_whitespace);
         if !named || authority.port().is_none() || address.contains('@') {

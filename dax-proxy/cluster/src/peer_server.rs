@@ -23,11 +23,11 @@ use tracing::{info, warn};
 use super::Cluster;
 use super::forward::{Forward, Purpose, to_http};
 use super::message::{
-    Admission, Applied, Apply, Call, Covers, Doubt, Enlist, FindList, Freed, Goodbye, Hello,
-    Identify, Join, KeepLists, Leave, Renew, Renewal, Resigned, Settle, Streams, TableIdentity,
-    Vouch, Warm,
+    Admission, AllLists, Applied, Apply, Call, Covers, Doubt, Enlist, FindList, Freed, Goodbye,
+    Hello, Identify, Join, KeepLists, Leave, Position, Profile, Renew, Renewal, Replicate,
+    Resigned, Resume, Resumption, Settle, Streams, TableIdentity, Vouch, Warm,
 };
-use super::primary::FAST_CALL;
+use super::primary::{FAST_CALL, Holdings};
 use super::transport::call;
 
 /// The longest body: a client's request.
@@ -52,6 +52,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The names behind an attribute list's id, if this node knows them.
     fn find_list(&self, id: i64) -> BoxFuture<'static, Option<Vec<String>>>;
 
+    /// Answers [`AllLists`].
+    fn lists_after(&self, id: i64) -> Vec<Vec<String>>;
     /// Which table has that name, for the caches of the whole cluster. Only the primary knows.
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity>;
 
@@ -149,12 +151,19 @@ impl PeerServer {
         Some(match path {
             Join::PATH => encode(&cluster.answer_join(read(body)?).await),
             Enlist::PATH => encode(&cluster.answer_join(read::<Enlist>(body)?.0).await),
+            Resume::PATH => encode(&cluster.answer_resume(read(body)?).await),
+            Profile::PATH => encode(&cluster.answer_profile(read(body)?)),
+            AllLists::PATH => encode(&self.handler.lists_after(read::<AllLists>(body)?.after)),
+            Replicate::PATH => {
+                let Replicate { apply, position } = read(body)?;
+                encode(&cluster.answer_apply(&apply, position))
+            }
             Vouch::PATH => encode(&cluster.answer_vouch(&read(body)?)),
             Hello::PATH => encode(&read::<Hello>(body).map(|Hello| cluster.answer_hello())?),
             Leave::PATH => encode(&cluster.answer_leave(read(body)?)),
             Goodbye::PATH => encode(&cluster.answer_goodbye(&read(body)?)),
             Renew::PATH => encode(&cluster.answer_renew(read(body)?, received)),
-            Apply::PATH => encode(&cluster.answer_apply(&read(body)?)),
+            Apply::PATH => encode(&cluster.answer_apply(&read(body)?, None)),
             Settle::PATH => {
                 let Settle { changes } = read(body)?;
                 encode(&cluster.settle_here(&changes).await)
@@ -184,12 +193,25 @@ impl PeerServer {
 
 impl Cluster {
     async fn answer_join(self: &Arc<Self>, join: Join) -> Admission {
+        match self.admit(join, Holdings::OlderRelease).await {
+            Resumption::FromNothing | Resumption::FromPosition => Admission::Granted,
+            Resumption::NotPrimary => Admission::NotPrimary,
+            Resumption::Unreachable => Admission::Unreachable,
+        }
+    }
+
+    async fn answer_resume(self: &Arc<Self>, resume: Resume) -> Resumption {
+        let Resume { join, position, is_warm } = resume;
+        self.admit(join, Holdings::Current { position, is_warm }).await
+    }
+
+    async fn admit(self: &Arc<Self>, join: Join, holdings: Holdings) -> Resumption {
         let Some(peer) = self.peers.iter().find(|peer| peer.name == join.member.name) else {
             warn!(name = join.member.name, "refused a node that is not a peer");
-            return Admission::NotPrimary;
+            return Resumption::NotPrimary;
         };
         if !self.is_holder() {
-            return Admission::NotPrimary;
+            return Resumption::NotPrimary;
         }
         let number = join.session;
         // If changes could not reach the replica, it would hold up every write until its lease has run out, and then join
@@ -199,18 +221,23 @@ impl Cluster {
         let heard = call(self.transport.as_ref(), peer, &nothing, JOIN_TIMEOUT).await;
         let is_still_slow = self.sessions.was_slow(&peer.name) && asked.elapsed() > FAST_CALL;
         if is_still_slow || !matches!(heard, Ok(Applied::UpTo(_))) {
-            return Admission::Unreachable;
+            return Resumption::Unreachable;
         }
-        let Some(session) = self.sessions.join(join, Instant::now()) else {
-            return Admission::NotPrimary;
+        let Some((session, start)) = self.sessions.join(join, holdings, Instant::now()) else {
+            return Resumption::NotPrimary;
         };
-        info!(replica = peer.name, session = number, "a replica has joined");
-        let warm = Arc::clone(&session).warm(Arc::clone(&self.caches));
+        let resumption = match start.missed {
+            Some(_) => Resumption::FromPosition,
+            None => Resumption::FromNothing,
+        };
+        info!(replica = peer.name, session = number, ?resumption, "a replica has joined");
+        let warm =
+            Arc::clone(&session).warm(start, Arc::clone(&self.sessions), Arc::clone(&self.caches));
         let run =
             Arc::clone(&self.sessions).run(session, peer.clone(), Arc::clone(&self.transport));
         self.tasks.spawn_background("session", run);
         self.tasks.spawn_background("warming", warm);
-        Admission::Granted
+        resumption
     }
 
     fn answer_leave(&self, leave: Leave) -> Admission {
@@ -222,8 +249,9 @@ impl Cluster {
         self.sessions.renew(renew, self.listed(), received)
     }
 
-    fn answer_apply(&self, apply: &Apply) -> Applied {
-        self.role.apply(apply, self.caches.as_ref(), Instant::now())
+    fn answer_apply(&self, apply: &Apply, position: Option<Position>) -> Applied {
+        let position = position.map(|position| (position, &*self.sessions));
+        self.role.apply(apply, position, self.caches.as_ref(), Instant::now())
     }
 }
 

@@ -7,7 +7,7 @@
 //! The critical section that decides about a change also puts it into the queues of all sessions, and each replica carries
 //! changes out in that order. The primary acknowledges a write when every session has carried it out or has ended. A session
 //! ends in one of three ways: the replica leaves; it does not know the session any more; or its lease runs out without an
-//! answer. In the last case the replica is *expelled*, and begins a new session without entries. A replica that slows
+//! answer. In the last case the replica is *expelled*. In its next session the primary replays what it has missed ([`warming`]). A replica that slows
 //! every write gets no more leases either, and joins again only when it is fast ([`pace`]).
 //!
 //! A replica that was expelled must not take over with what it holds. So the primary first writes the lease without it.
@@ -16,6 +16,8 @@
 //! continue, so all nodes still have their entries when the mandate is extended.
 
 mod pace;
+mod queue;
+mod recent_fills;
 mod replica_session;
 #[cfg(test)]
 mod tests;
@@ -28,13 +30,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use stator_dax_cache::hits_until::HitsUntil;
+use stator_dax_cache::{CacheKey, EntryCopy};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 pub(super) use self::pace::FAST_CALL;
+use self::recent_fills::RecentFills;
 use self::replica_session::ReplicaSession;
+pub(super) use self::warming::Start;
+use self::warming::{CopyProgress, SharedCopy};
 use super::election::Mandate;
-use super::message::{CacheChange, Join, Member, Renew, Renewal};
+use super::journal::Journal;
+use super::message::{CacheChange, Join, Member, Position, Renew, Renewal};
 use super::peer::Peer;
 use super::transport::Transport;
 
@@ -51,10 +58,12 @@ pub struct ReplicaSessions {
     listing: watch::Sender<Listing>,
     /// A replica is to be taken off the list in the lease.
     unlist: Notify,
-    /// Whether there may be a session: every change of the caches asks this first.
+    /// Whether this node has a tenure: every change of the caches asks this first.
     any: AtomicBool,
     /// Until when this node serves hits as the primary. It is derived from `state`.
     hits: HitsUntil,
+    /// Changes with each new key in `state.fills`.
+    filled: watch::Sender<()>,
     state: Mutex<State>,
 }
 
@@ -81,6 +90,20 @@ struct State {
     slow: BTreeSet<String>,
     /// The id of each peer's last session.
     last_joined: BTreeMap<String, u64>,
+    /// Kept as a replica, too, because a takeover continues it.
+    journal: Journal,
+    /// The copy of this tenure's entries to each peer. It outlives a session, so that the next one resumes it.
+    copies: BTreeMap<String, SharedCopy>,
+    fills: RecentFills,
+}
+
+/// What a replica brings to its session.
+#[derive(Clone, Copy)]
+pub(crate) enum Holdings {
+    /// It runs release 0.5 or 0.4, and has dropped its entries.
+    OlderRelease,
+    /// See [`super::message::Resume`].
+    Current { position: Option<Position>, is_warm: bool },
 }
 
 /// A time as the primary.
@@ -98,14 +121,20 @@ impl Default for ReplicaSessions {
             unlist: Notify::new(),
             any: AtomicBool::new(false),
             hits: HitsUntil::never(Instant::now()),
+            filled: watch::Sender::new(()),
             state: Mutex::default(),
         }
     }
 }
 
 impl ReplicaSessions {
-    /// This node holds the lease until `until`.
-    pub fn hold(&self, until: Option<Instant>, now: Instant) {
+    /// This node holds the lease until `until`. If that begins a tenure, `begin` prepares its journal.
+    pub(crate) fn hold(
+        &self,
+        until: Option<Instant>,
+        now: Instant,
+        begin: impl FnOnce(&mut Journal),
+    ) {
         let mut state = self.state.lock();
         if let Some(tenure) = state.held(now) {
             state.tenure = Some(Tenure { until, ..tenure });
@@ -113,6 +142,7 @@ impl ReplicaSessions {
             return;
         }
         state.end_all();
+        begin(&mut state.journal);
         state.number += 1;
         let number = state.number;
         state.tenure = Some(Tenure { number, until });
@@ -149,7 +179,13 @@ impl ReplicaSessions {
         result
     }
 
+    /// Runs `change` on the journal.
+    pub(crate) fn with_journal<T>(&self, change: impl FnOnce(&mut Journal) -> T) -> T {
+        change(&mut self.state.lock().journal)
+    }
+
     fn follow(&self, state: &State) {
+        self.any.store(state.tenure.is_some(), Ordering::Release);
         match state.tenure {
             Some(_) => self.hits.set(state.serves_until()),
             None => self.hits.end(),
@@ -182,9 +218,14 @@ impl ReplicaSessions {
     /// The replicas in sync, for the list in the lease, and the number for [`Self::listed`] once that list is written.
     pub fn in_sync(&self) -> (Vec<String>, u64) {
         let state = self.state.lock();
-        let promising = state.open.iter().filter(|session| !session.is_condemned());
+        let promising = state.open.iter().filter(|session| session.is_in_sync());
         let names = promising.map(|session| session.member.name.clone());
         (names.collect(), state.removals)
+    }
+
+    /// Whether a replica could take over with all entries.
+    pub(crate) fn has_warm_replica(&self) -> bool {
+        self.state.lock().open.iter().any(|session| session.is_in_sync() && session.is_warm())
     }
 
     /// The list that [`Self::in_sync`] returned with this number has been written.
@@ -209,7 +250,7 @@ impl ReplicaSessions {
     fn take_off(&self, session: &ReplicaSession) {
         let mut state = self.state.lock();
         state.open.retain(|open| open.id != session.id);
-        self.any.store(!state.open.is_empty(), Ordering::Release);
+
         state.removals += 1;
         session.end();
         self.unlist.notify_one();
@@ -222,18 +263,37 @@ impl ReplicaSessions {
         state.serves_until().is_none_or(|until| now < until).then_some(tenure.number)
     }
 
-    /// Queues a change for every replica. The caller is in the critical section that has decided about the change, so that
+    /// Numbers a change, and queues it for every replica. The caller is in the critical section that has decided about the change, so that
     /// all replicas get changes in the same order.
     pub fn publish(&self, change: &CacheChange, now: Instant) {
         if !self.any() {
             return;
         }
-        for session in &self.state.lock().open {
-            session.push(change, now);
+        let mut state = self.state.lock();
+        if state.tenure.is_some() {
+            state.journal.append(change);
+        }
+        for session in &state.open {
+            session.push(change, state.journal.last(), now);
         }
     }
 
-    /// Whether there may be a replica to send changes to.
+    /// Queues a copy of an entry for every replica. The caller is in the critical section of its key.
+    pub(crate) fn send_copy(&self, copy: &EntryCopy<'_>, now: Instant) {
+        for session in &self.state.lock().open {
+            session.push_copy(|| CacheChange::of_entry(copy), now);
+        }
+    }
+
+    /// Notes that this node has filled `key`. If it is the primary, its replicas get the entry, and nobody waits for that.
+    pub fn note_fill(&self, key: &CacheKey) {
+        if self.any() {
+            self.state.lock().fills.push(key.clone());
+            self.filled.send_replace(());
+        }
+    }
+
+    /// Whether this node is the primary, so that its changes concern other nodes.
     pub fn any(&self) -> bool {
         self.any.load(Ordering::Acquire)
     }
@@ -287,7 +347,12 @@ impl ReplicaSessions {
     ///
     /// An earlier session of the replica gets no more leases, but does not end yet: this join may have arrived late, and the
     /// other session may be the one in force. It ends when the replica says so, or when its lease has run out.
-    pub fn join(&self, join: Join, now: Instant) -> Option<Arc<ReplicaSession>> {
+    pub(crate) fn join(
+        &self,
+        join: Join,
+        holdings: Holdings,
+        now: Instant,
+    ) -> Option<(Arc<ReplicaSession>, Start)> {
         let mut state = self.state.lock();
         state.held(now)?;
         if state.last_joined.insert(join.member.name.clone(), join.session) == Some(join.session) {
@@ -299,10 +364,12 @@ impl ReplicaSessions {
             }
         }
         state.slow.remove(&join.member.name);
-        let session = ReplicaSession::new(join, now);
+        let start = state.start_of(&join.member.name, holdings);
+        let position =
+            state.journal.position().filter(|_| matches!(holdings, Holdings::Current { .. }));
+        let session = ReplicaSession::new(join, position, now);
         state.open.push(Arc::clone(&session));
-        self.any.store(true, Ordering::Release);
-        Some(session)
+        Some((session, start))
     }
 
     /// Whether the peer must show that it is fast before it joins.
@@ -322,12 +389,11 @@ impl ReplicaSessions {
             }
             session.id != id
         });
-        self.any.store(!state.open.is_empty(), Ordering::Release);
     }
 
     /// Answers a replica's request for a lease, which arrived at `received`. `me` is this node, unless clients are not told
     /// of it.
-    pub fn renew(&self, renew: Renew, me: Option<&Member>, received: Instant) -> Renewal {
+    pub(crate) fn renew(&self, renew: Renew, me: Option<&Member>, received: Instant) -> Renewal {
         let state = self.state.lock();
         if state.held(received).is_none() {
             return Renewal::Ended;
@@ -357,7 +423,7 @@ impl ReplicaSessions {
     }
 
     /// Runs a session to its end: the task that sends changes to the replica.
-    pub async fn run(
+    pub(crate) async fn run(
         self: Arc<Self>,
         session: Arc<ReplicaSession>,
         peer: Peer,
@@ -396,7 +462,28 @@ impl State {
         until.into_iter().chain(self.mandate.limit()).min()
     }
 
+    /// Decides what a replica that joins now must be sent.
+    fn start_of(&mut self, name: &str, holdings: Holdings) -> Start {
+        let (after, is_warm) = match holdings {
+            Holdings::Current { position: Some(position), is_warm } => {
+                (self.journal.resumes_after(name, position), is_warm)
+            }
+            Holdings::Current { position: None, .. } | Holdings::OlderRelease => (None, false),
+        };
+        if after.is_none() {
+            // The scan finds the earlier fills.
+            self.copies.insert(name.to_owned(), CopyProgress::after_fill(self.fills.end()));
+        }
+        Start {
+            missed: after.map(|after| after..self.journal.last()),
+            needs_scan: after.is_none() || !is_warm,
+            copy: Arc::clone(self.copies.entry(name.to_owned()).or_default()),
+        }
+    }
+
     fn end_all(&mut self) {
+        self.copies.clear();
+        self.fills = RecentFills::default();
         for session in self.open.drain(..) {
             session.end();
         }

@@ -6,8 +6,12 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::election::{CALL_TIMEOUT, View};
-use super::message::{Admission, CacheChange, Enlist, Hello, Join, Leave, Renew, Renewal};
-use super::transport::call;
+use super::journal::Journal;
+use super::message::{
+    Admission, CacheChange, Enlist, Hello, Join, Leave, Renew, Renewal, Resume, Resumption,
+};
+use super::peer::Peer;
+use super::transport::{PeerError, call};
 use super::{Cluster, PEER_TIMEOUT};
 
 /// How often a replica asks for its lease, which lasts a second.
@@ -18,6 +22,8 @@ pub(super) const GIVEN_UP_AFTER: Duration = Duration::from_secs(3);
 /// How the primary answered a request for a lease.
 enum Renewed {
     Granted,
+    /// The session goes on, but without a lease: the primary is paused, or still replays what this node has missed.
+    NotYet,
     Ended,
     NoAnswer,
 }
@@ -38,15 +44,19 @@ impl Cluster {
             let pause = match (holder, self.role.primary()) {
                 (None, _) => RENEW_EVERY / 3,
                 (Some(holder), Some((session, primary))) if primary == holder => {
-                    match self.renew(session, primary).await {
-                        Renewed::Granted => heard = Instant::now(),
+                    let renewed = self.renew(session, primary).await;
+                    match renewed {
+                        Renewed::Granted | Renewed::NotYet => heard = Instant::now(),
                         Renewed::Ended => self.role.end_session(session),
                         Renewed::NoAnswer if heard.elapsed() > GIVEN_UP_AFTER => {
                             self.role.end_session(session);
                         }
                         Renewed::NoAnswer => {}
                     }
-                    RENEW_EVERY
+                    match renewed {
+                        Renewed::NotYet | Renewed::Ended => RENEW_EVERY / 10,
+                        Renewed::Granted | Renewed::NoAnswer => RENEW_EVERY,
+                    }
                 }
                 (Some(holder), _) => {
                     let admission = self.join(holder, enlists).await;
@@ -67,10 +77,11 @@ impl Cluster {
                 }
             };
             tokio::select! {
-                biased;
-                () = token.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
-            }
+                            biased;
+                            () = token.cancelled() => return,
+                            () = self.has_new_primary.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+                        }
         }
     }
 
@@ -100,38 +111,71 @@ impl Cluster {
     /// Begins a session with the primary, and returns its answer, if any. `enlists` says that the primary holds a lease: see [`Enlist`].
     async fn join(&self, primary: usize, enlists: bool) -> Option<Admission> {
         let peer = self.peers.get(primary)?;
-        // Joining drops this node's entries. The lease may name a primary that has stepped down or restarted, so ask it first.
-        if enlists && self.role.is_clean() {
-            let greeting = call(self.transport.as_ref(), peer, &Hello, PEER_TIMEOUT).await.ok()?;
-            if !greeting.is_holder {
-                return Some(Admission::NotPrimary);
-            }
-        }
-        // This node may have taken over meanwhile, and must not drop its entries then.
         if self.is_holder() {
             return None;
         }
         #[expect(clippy::cast_possible_truncation, reason = "any 64 random bits will do")]
         let session = self.random.next_u128() as u64;
-        if self.role.begin_session(session, primary) {
-            // Only with the first attempt: this also forgets the names of tables, which are then asked for again.
-            self.caches.apply(&CacheChange::DropAll, Instant::now());
-        }
+        self.role.begin_session(session, primary);
         let join = Join { session, member: self.me.clone(), listed: self.listed().is_some() };
-        let admission = match enlists {
-            true => call(self.transport.as_ref(), peer, &Enlist(join), PEER_TIMEOUT).await.ok(),
-            false => call(self.transport.as_ref(), peer, &join, PEER_TIMEOUT).await.ok(),
+        let position = self.sessions.with_journal(|journal| journal.position());
+        let resume = Resume { join, position, is_warm: self.role.is_warm() };
+        let resumption = call(self.transport.as_ref(), peer, &resume, PEER_TIMEOUT).await;
+        let admission = match resumption {
+            Ok(Resumption::FromPosition) => {
+                // A name may stand for another table on this primary than on the last one.
+                self.caches.identify_again();
+                Some(Admission::Granted)
+            }
+            Ok(Resumption::FromNothing) => self.drop_entries(session).then_some(Admission::Granted),
+            Ok(Resumption::NotPrimary) => Some(Admission::NotPrimary),
+            Ok(Resumption::Unreachable) => Some(Admission::Unreachable),
+            Err(PeerError::Unsupported) => {
+                self.join_older_release(peer, resume.join, enlists).await
+            }
+            Err(PeerError::Absent | PeerError::Refused | PeerError::Silent) => None,
         };
         if admission == Some(Admission::Granted) {
-            // By joining, the node has promised that no entry is older than the join. Fills in flight are not stored either,
-            // because this node was not sent the changes since they began.
-            self.caches.apply(&CacheChange::DropAll, Instant::now());
             self.role.joined(session);
-            info!(primary = peer.name, session, "this node is a replica");
+            self.leave_rival();
+            let keeps_entries = resumption == Ok(Resumption::FromPosition);
+            info!(primary = peer.name, session, keeps_entries, "this node is a replica");
         } else {
             self.role.end_session(session);
         }
         admission
+    }
+
+    /// Joins a primary of release 0.5 or 0.4. It replays nothing, and lists a replica as in sync as soon as it has joined.
+    async fn join_older_release(
+        &self,
+        peer: &Peer,
+        join: Join,
+        enlists: bool,
+    ) -> Option<Admission> {
+        let (session, transport) = (join.session, self.transport.as_ref());
+        // Only with the first attempt: a drop also forgets the names of tables, which are then asked for again.
+        if self.role.is_clean() {
+            // The lease may name a primary that has stepped down or restarted, and this node may then take over with its entries.
+            if enlists && !call(transport, peer, &Hello, PEER_TIMEOUT).await.ok()?.is_holder {
+                return Some(Admission::NotPrimary);
+            }
+            self.drop_entries(session).then_some(())?;
+        }
+        let admission = match enlists {
+            true => call(transport, peer, &Enlist(join), PEER_TIMEOUT).await.ok()?,
+            false => call(transport, peer, &join, PEER_TIMEOUT).await.ok()?,
+        };
+        // Fills in flight are not stored either, because this node was not sent the changes since they began.
+        (admission != Admission::Granted || self.drop_entries(session)).then_some(admission)
+    }
+
+    /// Drops all entries for the new `session`. Returns `false` if that has ended.
+    fn drop_entries(&self, session: u64) -> bool {
+        self.role.empty_for(session, || {
+            self.sessions.with_journal(|journal| *journal = Journal::default());
+            self.caches.apply(&CacheChange::DropAll, Instant::now());
+        })
     }
 
     async fn renew(&self, session: u64, primary: usize) -> Renewed {
@@ -145,7 +189,7 @@ impl Cluster {
                 self.heard_of(members.iter().map(|member| &member.name));
                 let lease = Duration::from_millis(u64::from(millis));
                 self.role.granted(session, sent, lease, members);
-                Renewed::Granted
+                if lease.is_zero() { Renewed::NotYet } else { Renewed::Granted }
             }
             Ok(Renewal::Ended) => Renewed::Ended,
             Err(_) => Renewed::NoAnswer,

@@ -4,12 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use stator_dax_cache::CacheKey;
 use stator_dax_cache::hits_until::HitsUntil;
+use stator_dax_cache::store::Scan;
+use stator_dax_cache::{CacheKey, EntryCopy};
 use tokio::time::Instant;
 
-use super::message::{Applied, Apply, CacheChange, Member, PageRules};
+use super::message::{Applied, Apply, CacheChange, Member, PageRules, Position};
 use super::overtaken::Overtaken;
+use super::primary::ReplicaSessions;
 
 /// How long a node passes on the list of members that it received from a primary. A client uses a list for about four seconds,
 /// and on Kubernetes a node serves for ten seconds after it leaves the list. An older list could name a node that has stopped.
@@ -20,24 +22,23 @@ pub trait Caches: Send + Sync + 'static {
     /// Carries a change out.
     fn apply(&self, change: &CacheChange, now: Instant);
 
-    /// The keys of all entries.
-    fn keys(&self) -> Vec<CacheKey>;
-
+    /// Returns the keys of all items, in slices.
+    fn scan_items(&self) -> Scan<CacheKey>;
     /// Passes the entry of a key to `tell`, if there still is one. This happens in the critical section of the key, so that
     /// replicas are sent the entry before anything that is decided about the key later.
-    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange));
-
+    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&EntryCopy<'_>));
+    /// Makes this node ask the primary again which table each name stands for. The entries stay.
+    fn identify_again(&self);
     /// Notes that the change is that of a write which may still take effect.
     fn doubt(&self, change: &CacheChange, now: Instant);
 
     /// Which writes end the pages of this node.
     fn page_rules(&self) -> PageRules;
 
-    /// The keys of all pages.
-    fn page_keys(&self) -> Vec<CacheKey>;
-
-    /// The change that copies a page to a replica, if the page is still valid.
-    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange>;
+    /// Returns the keys of all pages, in slices.
+    fn scan_pages(&self) -> Scan<CacheKey>;
+    /// The change that copies a page to a replica, if the page is still valid. Release 0.5 takes no page in the native encoding.
+    fn page(&self, key: &CacheKey, takes_native: bool, now: Instant) -> Option<CacheChange>;
 }
 
 /// This node's role, and until when it may serve hits as a replica.
@@ -45,6 +46,8 @@ pub(crate) struct Role {
     hits: HitsUntil,
     /// Whether every entry was stored under a session that the primary knew, or by this node as the primary.
     clean: AtomicBool,
+    /// Whether this node has been the primary, or has completed a copy, and has not dropped its entries for a join since.
+    is_warm: AtomicBool,
     /// As a replica.
     session: Mutex<Option<PrimarySession>>,
     /// All nodes, as a primary has last named them, and when that list expires.
@@ -60,8 +63,8 @@ struct PrimarySession {
     applied: u64,
     /// Whether the primary has answered the join.
     joined: bool,
-    /// Whether the primary has sent all its entries.
-    is_warm: bool,
+    /// Whether the primary has named a position in this session.
+    has_position: bool,
     overtaken: Option<Overtaken>,
 }
 
@@ -71,6 +74,7 @@ impl Role {
         Self {
             hits: HitsUntil::never(base),
             clean: AtomicBool::new(false),
+            is_warm: AtomicBool::new(false),
             session: Mutex::new(None),
             members: Mutex::new((Vec::new(), base)),
         }
@@ -85,6 +89,7 @@ impl Role {
         let mut session = self.session.lock();
         *session = None;
         self.clean.store(true, Ordering::Release);
+        self.is_warm.store(true, Ordering::Release);
         self.hits.end();
     }
 
@@ -112,23 +117,38 @@ impl Role {
     }
 
     /// Begins a session. The node carries out changes of this session from now on, before the primary has answered the join.
-    /// Returns whether there may be entries that the caller must drop.
-    pub(crate) fn begin_session(&self, id: u64, primary: usize) -> bool {
+    pub(crate) fn begin_session(&self, id: u64, primary: usize) {
         let mut session = self.session.lock();
         self.hits.end();
-        let was_clean = self.clean.swap(false, Ordering::AcqRel);
+
         *session = Some(PrimarySession {
             id,
             primary,
             applied: 0,
             joined: false,
-            is_warm: false,
+            has_position: false,
             overtaken: None,
         });
-        was_clean
     }
 
-    /// The primary has accepted the session, and the caller has dropped all older entries.
+    /// Runs `drop_entries` for the session `id`, which begins without entries. Returns `false`, and drops nothing, if the session
+    /// has ended: this node may have taken over meanwhile.
+    pub(crate) fn empty_for(&self, id: u64, drop_entries: impl FnOnce()) -> bool {
+        let session = self.session.lock();
+        let is_current = session.as_ref().is_some_and(|session| session.id == id);
+        if is_current {
+            self.clean.store(false, Ordering::Release);
+            self.is_warm.store(false, Ordering::Release);
+            drop_entries();
+        }
+        is_current
+    }
+
+    pub(crate) fn is_warm(&self) -> bool {
+        self.is_warm.load(Ordering::Acquire)
+    }
+
+    /// The primary has accepted the session, and the caller has dropped the entries that it may not keep.
     pub(crate) fn joined(&self, id: u64) {
         if let Some(session) = self.session.lock().as_mut()
             && session.id == id
@@ -165,12 +185,13 @@ impl Role {
     /// The session in force, while the primary's entries are still arriving.
     pub(crate) fn cold_session(&self) -> Option<u64> {
         let session = self.session.lock();
-        Some(session.as_ref().filter(|session| session.joined && !session.is_warm)?.id)
+        Some(session.as_ref().filter(|session| session.joined && !self.is_warm())?.id)
     }
 
     pub(crate) fn warmed(&self, id: u64) {
-        if let Some(session) = self.session.lock().as_mut().filter(|session| session.id == id) {
-            session.is_warm = true;
+        let session = self.session.lock();
+        if session.as_ref().is_some_and(|session| session.id == id) {
+            self.is_warm.store(true, Ordering::Release);
         }
     }
 
@@ -188,8 +209,14 @@ impl Role {
     }
 
     /// Carries out the changes that the primary sends, each once: the primary repeats a message that it has no answer to, and
-    /// the first copy may arrive last.
-    pub(crate) fn apply(&self, sent: &Apply, caches: &dyn Caches, now: Instant) -> Applied {
+    /// the first copy may arrive last. With a `position`, it records them in the journal of `sessions`.
+    pub(crate) fn apply(
+        &self,
+        sent: &Apply,
+        position: Option<(Position, &ReplicaSessions)>,
+        caches: &dyn Caches,
+        now: Instant,
+    ) -> Applied {
         let mut current = self.session.lock();
         let Some(session) = current.as_mut().filter(|session| session.id == sent.session) else {
             return Applied::Ended;
@@ -212,6 +239,14 @@ impl Role {
             }
             session.applied = number;
         }
+        if let Some((position, sessions)) = position {
+            sessions.with_journal(|journal| {
+                match std::mem::replace(&mut session.has_position, true) {
+                    true => journal.follow(position, &sent.changes),
+                    false => journal.restart(position),
+                }
+            });
+        }
         Applied::UpTo(session.applied)
     }
 }
@@ -229,11 +264,13 @@ mod tests {
             self.0.lock().push(change.clone());
         }
 
-        fn keys(&self) -> Vec<CacheKey> {
-            Vec::new()
+        fn scan_items(&self) -> Scan<CacheKey> {
+            Box::pin(futures::stream::empty())
         }
 
-        fn tell(&self, _: &CacheKey, _: Instant, _: &dyn Fn(&CacheChange)) {}
+        fn identify_again(&self) {}
+
+        fn tell(&self, _: &CacheKey, _: Instant, _: &dyn Fn(&EntryCopy<'_>)) {}
 
         fn doubt(&self, _: &CacheChange, _: Instant) {}
 
@@ -241,11 +278,11 @@ mod tests {
             PageRules::default()
         }
 
-        fn page_keys(&self) -> Vec<CacheKey> {
-            Vec::new()
+        fn scan_pages(&self) -> Scan<CacheKey> {
+            Box::pin(futures::stream::empty())
         }
 
-        fn page(&self, _: &CacheKey, _: Instant) -> Option<CacheChange> {
+        fn page(&self, _: &CacheKey, _: bool, _: Instant) -> Option<CacheChange> {
             None
         }
     }
@@ -262,17 +299,17 @@ mod tests {
     fn changes_are_carried_out_once_and_in_order() {
         let (log, now) = (Log::default(), Instant::now());
         let role = Role::none(now);
-        assert_eq!(role.apply(&told(7, 1, &[1]), &log, now), Applied::Ended);
+        assert_eq!(role.apply(&told(7, 1, &[1]), None, &log, now), Applied::Ended);
         role.begin_session(7, 0);
-        assert_eq!(role.apply(&told(7, 1, &[1, 2]), &log, now), Applied::UpTo(2));
+        assert_eq!(role.apply(&told(7, 1, &[1, 2]), None, &log, now), Applied::UpTo(2));
         // The primary repeats a message with more changes, and the first copy arrives late.
-        assert_eq!(role.apply(&told(7, 1, &[1, 2, 3]), &log, now), Applied::UpTo(3));
-        assert_eq!(role.apply(&told(7, 1, &[1]), &log, now), Applied::UpTo(3));
+        assert_eq!(role.apply(&told(7, 1, &[1, 2, 3]), None, &log, now), Applied::UpTo(3));
+        assert_eq!(role.apply(&told(7, 1, &[1]), None, &log, now), Applied::UpTo(3));
         assert_eq!(*log.0.lock(), [drop_of(1), drop_of(2), drop_of(3)]);
-        assert_eq!(role.apply(&told(8, 1, &[1]), &log, now), Applied::Ended);
+        assert_eq!(role.apply(&told(8, 1, &[1]), None, &log, now), Applied::Ended);
         // A missing change ends the session.
-        assert_eq!(role.apply(&told(7, 5, &[5]), &log, now), Applied::Ended);
-        assert_eq!(role.apply(&told(7, 4, &[4]), &log, now), Applied::Ended);
+        assert_eq!(role.apply(&told(7, 5, &[5]), None, &log, now), Applied::Ended);
+        assert_eq!(role.apply(&told(7, 4, &[4]), None, &log, now), Applied::Ended);
     }
 
     #[test]
@@ -309,8 +346,8 @@ mod tests {
         role.overtaken(&[drop_of(1)], now);
         assert_eq!(role.trusted_primary(now), None, "nor does it fill from the primary");
         assert_eq!(role.trusted_primary(now + OVERTAKEN_FOR), Some((7, 0)));
-        role.apply(&sent(1), &log, now);
-        role.apply(&sent(2), &log, now + OVERTAKEN_FOR);
+        role.apply(&sent(1), None, &log, now);
+        role.apply(&sent(2), None, &log, now + OVERTAKEN_FOR);
         assert_eq!(*log.0.lock(), [drop_of(1), store]);
     }
 

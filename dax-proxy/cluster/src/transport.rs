@@ -30,6 +30,8 @@ pub enum PeerError {
     Absent,
     /// The peer's host refuses the connection.
     Refused,
+    /// The peer runs a release that lacks this call.
+    Unsupported,
     /// No answer, for any other reason.
     Silent,
 }
@@ -117,7 +119,10 @@ impl Transport for HttpTransport {
                 Ok(response) if response.status() == StatusCode::OK => Ok(response.into_body()),
                 Ok(response) => {
                     tracing::debug!(peer = name, path, status = %response.status(), "a peer refused a call");
-                    Err(PeerError::Silent)
+                    Err(match response.status() {
+                        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND => PeerError::Unsupported,
+                        _ => PeerError::Silent,
+                    })
                 }
                 Err(error) => {
                     let kind = peer_error(&error);

@@ -45,7 +45,7 @@ impl Cluster {
         self.peers.iter().zip(answers).all(|(peer, answer)| match answer {
             Ok(greeting) => !greeting.may_hold,
             Err(PeerError::Absent) => !self.may_run(&peer.name),
-            Err(PeerError::Refused | PeerError::Silent) => false,
+            Err(PeerError::Refused | PeerError::Silent | PeerError::Unsupported) => false,
         })
     }
 
@@ -57,7 +57,8 @@ impl Cluster {
     }
 
     pub(super) fn answer_hello(&self) -> Greeting {
-        let may_hold = self.candidate.lock().may_hold();
+        // A fixed primary writes no lease, but a node with one must not take a blank lease beside it.
+        let may_hold = self.candidate.lock().may_hold() || self.is_holder();
         Greeting {
             is_stopping: self.tasks.token().is_cancelled(),
             is_holder: self.is_holder(),

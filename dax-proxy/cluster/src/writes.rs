@@ -120,6 +120,7 @@ impl Cluster {
     }
 
     /// Tells all nodes that a write with these changes may still take effect. A node that does not hear it is not waited for.
+    /// The caller ends the entries afterwards, so that no node keeps what it has read in between.
     pub async fn doubt(&self, changes: &[CacheChange]) {
         let doubt = Doubt { changes: changes.to_vec() };
         self.answer_doubt(&doubt);
@@ -190,7 +191,9 @@ impl Cluster {
                     no_primary &=
                         !self.may_run(&peer.name) || self.view.lock().rules_out(&peer.name, since);
                 }
-                Ok(Settled::Unknown) | Err(PeerError::Silent) => no_primary = false,
+                Ok(Settled::Unknown) | Err(PeerError::Silent | PeerError::Unsupported) => {
+                    no_primary = false
+                }
             }
         }
         no_primary
@@ -233,6 +236,7 @@ impl Cluster {
         let (name, now) = (&goodbye.name, Instant::now());
         if self.is_peer(name) {
             self.last_heard.lock().insert(name.clone(), LastHeard::SaidGoodbye(now));
+            self.acquaintances.lock().forget(name);
             self.abandon_primary(|primary| primary == name);
         }
     }

@@ -22,6 +22,10 @@ impl<K: Ord, V: Clone, const ENTRIES_MAX: usize> Memo<K, V, ENTRIES_MAX> {
         self.0.read().get(key).cloned()
     }
 
+    pub fn contains(&self, key: &K) -> bool {
+        self.0.read().contains_key(key)
+    }
+
     pub fn insert(&self, key: K, value: V) {
         let mut entries = self.0.write();
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(&key) {

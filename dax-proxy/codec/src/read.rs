@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use stator_model::expression::ProjectionExpression;
-use stator_model::{KeySchema, Operation, PrimaryKey};
+use stator_model::memcomparable::encode_text;
+use stator_model::{KeySchema, Operation, PrimaryKey, ScalarType};
 
 use crate::memo::Memo;
 
@@ -48,9 +49,18 @@ pub struct TableItems<'r> {
 #[derive(Debug)]
 pub struct RawKey<'r> {
     pub bytes: Cow<'r, [u8]>,
-    /// The decoder of the client's protocol.
-    pub decoder: fn(&KeySchema, &[u8]) -> Option<PrimaryKey>,
+    pub codec: &'static KeyCodec,
 }
+
+/// How one protocol reads keys.
+#[derive(Debug)]
+pub struct KeyCodec {
+    pub decode: fn(&KeySchema, &[u8]) -> Option<PrimaryKey>,
+    /// Borrows the partition key and the sort key of a table whose key attributes are strings. `None` is not final.
+    pub texts: for<'b> fn(&KeySchema, &'b [u8]) -> Option<KeyTexts<'b>>,
+}
+
+pub type KeyTexts<'b> = (&'b str, Option<&'b str>);
 
 /// The page that a Query or Scan asks for.
 #[derive(Debug)]
@@ -101,13 +111,6 @@ impl<'r> ReadRequest<'r> {
             Target::Page(_) => &[],
         }
     }
-
-    /// Returns the table and the key of a GetItem without any option.
-    pub fn as_plain_get(&self) -> Option<(&str, &RawKey<'r>)> {
-        let [TableItems { table, keys, projection: None, .. }] = self.parts() else { return None };
-        let is_plain = self.operation == Operation::GetItem && self.capacity == CapacityMode::None;
-        Some((&**table, keys.first().filter(|_| is_plain)?))
-    }
 }
 
 impl<'r> Target<'r> {
@@ -132,7 +135,25 @@ impl<'r> Target<'r> {
 impl RawKey<'_> {
     /// Returns `None` if this is not a key of such a table.
     pub fn decode(&self, schema: &KeySchema) -> Option<PrimaryKey> {
-        (self.decoder)(schema, &self.bytes)
+        (self.codec.decode)(schema, &self.bytes)
+    }
+
+    /// Appends the key in the encoding of cache keys, for a lookup. Most keys are strings, and need no allocation.
+    ///
+    /// It does not check the limits of a key, because no entry has a key that breaks them.
+    pub fn encode(&self, schema: &KeySchema, out: &mut Vec<u8>) -> Option<()> {
+        let has_strings = schema.attributes().all(|key| key.scalar_type == ScalarType::S);
+        if let Some((partition, sort)) =
+            has_strings.then(|| (self.codec.texts)(schema, &self.bytes)).flatten()
+        {
+            encode_text(partition, out);
+            sort.into_iter().for_each(|sort| encode_text(sort, out));
+            return Some(());
+        }
+        let key = self.decode(schema)?;
+        key.encode_partition(out);
+        key.encode_sort(out);
+        Some(())
     }
 }
 

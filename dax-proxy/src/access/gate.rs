@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+use http::HeaderValue;
 use http::header::USER_AGENT;
 use http::request::Parts;
 use stator_access::{Authenticator, CALLER_HEADER, Identity, Requester, Route, Service};
@@ -9,7 +11,8 @@ use stator_dax_upstream::Sender;
 use stator_iam::is_issued_key_id;
 use stator_kit::http::Peer;
 use stator_kit::sigv4::{
-    Detached, Keys as _, SigV4Error, VerifierOptions, claimed_key_id, claimed_region, wrong_region,
+    Detached, Keys as _, Precedent, SigV4Error, VerifierOptions, claimed_key_id, claimed_region,
+    wrong_region,
 };
 
 use super::Policies;
@@ -49,6 +52,28 @@ impl Gate {
             return Ok(None);
         }
         Ok(Some(Sender::Client(self.requester(Service::DynamoDb, parts, body).await?)))
+    }
+
+    /// As [`Self::http`], if that needs no wait and finds a sender. With a key, it also returns the request as a precedent.
+    pub(crate) fn http_at_once(
+        &self,
+        parts: &Parts,
+        body: &[u8],
+    ) -> Option<(Sender, Option<Precedent>)> {
+        let sender = self.http(parts, body).now_or_never()?.ok()??;
+        let secret = match &sender {
+            Sender::Pod { key, .. } => Some(Arc::clone(&key.secret)),
+            Sender::Client(Requester { identity: Identity::Issued(key), .. }) => {
+                Some(Arc::clone(&key.secret))
+            }
+            Sender::Client(Requester { identity: Identity::Administrator(principal), .. }) => {
+                let token = parts.headers.get("x-amz-security-token").map(HeaderValue::as_bytes);
+                let file = self.authenticator.credentials_file()?;
+                Some(file.find(principal.access_key_id(), token, self.policies.now()).ok()?.secret)
+            }
+            Sender::Client(_) | Sender::Itself => None,
+        };
+        Some((sender, secret.and_then(|secret| Precedent::of(&self.dynamodb, parts, &secret))))
     }
 
     /// For cache nodes.

@@ -3,14 +3,16 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use stator_access::{Identity, Requester};
 use stator_dax_cache::TableId;
 use stator_dax_codec::memo::Memo;
+use stator_dax_codec::read::{ReadRequest, Target};
 use stator_model::Operation;
 
 /// What an allowed read says about later reads with the same [`Subject`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Grant {
+pub(crate) enum Grant {
     /// All are allowed, because no condition depends on the request or the time.
     Always,
     /// Each must be decided.
@@ -18,7 +20,7 @@ pub(super) enum Grant {
 }
 
 /// Everything that a decision depends on, apart from the snapshot, the body of the request, the user agent and the time.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Subject {
     /// The address of the resolved key. Its entry keeps the key alive, so no other key can have this address.
     key: usize,
@@ -34,7 +36,14 @@ pub(super) struct Subject {
 
 /// An entry keeps a key alive, which takes a few KB for a session.
 #[derive(Default)]
-pub(super) struct Grants(Memo<Subject, (Grant, Identity), 8_192>);
+pub(super) struct Grants {
+    subjects: Memo<Subject, (Grant, Identity), 8_192>,
+    /// The pages that were allowed under [`Grant::PerRequest`]. A hit does not parse its key condition, so it cannot be decided anew.
+    pages: Memo<(Subject, PageDigest), Identity, 32_768>,
+}
+
+/// SHA-256 of everything in a Query or Scan that a policy can test. Clients choose it, so a weaker hash would not do.
+type PageDigest = [u8; 32];
 
 impl Subject {
     /// Returns `None` for a requester without a key of its own. A delegated one is resolved anew for each request.
@@ -57,11 +66,35 @@ impl Subject {
 
 impl Grants {
     pub(super) fn get(&self, subject: &Subject) -> Option<Grant> {
-        self.0.get(subject).map(|(grant, _)| grant)
+        self.subjects.get(subject).map(|(grant, _)| grant)
     }
 
     /// `requester` is the one that `subject` was made of.
     pub(super) fn insert(&self, subject: Subject, requester: &Requester, grant: Grant) {
-        self.0.insert(subject, (grant, requester.identity.clone()));
+        self.subjects.insert(subject, (grant, requester.identity.clone()));
     }
+
+    pub(super) fn has_page(&self, subject: Subject, request: &ReadRequest<'_>) -> bool {
+        page_digest(request).is_some_and(|page| self.pages.contains(&(subject, page)))
+    }
+
+    /// Does nothing for a read of items.
+    pub(super) fn insert_page(
+        &self,
+        subject: Subject,
+        requester: &Requester,
+        request: &ReadRequest<'_>,
+    ) {
+        if let Some(page) = page_digest(request) {
+            self.pages.insert((subject, page), requester.identity.clone());
+        }
+    }
+}
+
+fn page_digest(request: &ReadRequest<'_>) -> Option<PageDigest> {
+    let Target::Page(page) = &request.target else { return None };
+    let mut hash = Context::new(&SHA256);
+    hash.update(&[request.capacity as u8]);
+    hash.update(page.identity.as_ref()?);
+    hash.finish().as_ref().try_into().ok()
 }

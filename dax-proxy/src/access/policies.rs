@@ -1,13 +1,14 @@
 //! What a cache node currently knows of the upstream's identities and policies.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use stator_access::{Identity, IssuedKey, IssuedKeys, Requester, STALENESS_MAX};
+use stator_dax_codec::read::ReadRequest;
 use stator_kit::clock::SharedClock;
 use stator_kit::sigv4::SigV4Error;
-use stator_model::PrimaryKey;
+use stator_model::KeySchema;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
@@ -34,6 +35,8 @@ pub(crate) enum State {
 
 pub(crate) struct Policies {
     state: watch::Sender<State>,
+    /// Changes with the snapshot. What a connection remembers is valid for one version.
+    version: AtomicU64,
     waiting: Semaphore,
     /// Whether the last poll has failed.
     is_failing: AtomicBool,
@@ -44,6 +47,7 @@ impl Policies {
     pub(crate) fn new(state: State, clock: SharedClock) -> Arc<Self> {
         Arc::new(Self {
             state: watch::Sender::new(state),
+            version: AtomicU64::new(0),
             waiting: Semaphore::new(WAITING_MAX),
             is_failing: AtomicBool::new(false),
             clock,
@@ -51,7 +55,19 @@ impl Policies {
     }
 
     pub(super) fn set(&self, state: State) {
+        let is_same = match (&*self.state.borrow(), &state) {
+            (State::Enforced { view: old, .. }, State::Enforced { view, .. }) => {
+                Arc::ptr_eq(old, view)
+            }
+            (old, new) => std::mem::discriminant(old) == std::mem::discriminant(new),
+        };
         self.state.send_replace(state);
+        self.version.fetch_add(u64::from(!is_same), Ordering::AcqRel);
+    }
+
+    /// Callers read this before the state that they remember.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
     }
 
     /// Returns the previous value.
@@ -92,28 +108,32 @@ impl Policies {
             }
     }
 
-    /// Whether the requester is allowed a read, by what the current snapshot has remembered. `false` is not final.
-    ///
-    /// `plain_key` returns the key of a GetItem without options. A policy with conditions can be evaluated on that alone.
+    /// Decides a read of one table by what the current snapshot has remembered, and says whether that holds for every such
+    /// read. `None` is not final.
     pub(crate) fn grants(
         &self,
         requester: &Requester,
         access: Access<'_>,
-        plain_key: impl FnOnce() -> Option<PrimaryKey>,
-    ) -> bool {
-        let Some(view) = self.view() else { return false };
-        match (view.grant(requester, access), &requester.identity) {
-            (None, _) => false,
-            (Some(Grant::Always), Identity::Issued(key)) if key.expires_at.is_some() => {
-                key.check_expiry(self.now()).is_ok()
-            }
-            (Some(Grant::Always), _) => true,
-            (Some(Grant::PerRequest), _) => plain_key().is_some_and(|key| {
-                Decider::new(view, requester.clone(), self.now()).is_some_and(|decider| {
-                    decider.allows_item(access.operation, access.table, &key)
-                })
-            }),
-        }
+        request: &ReadRequest<'_>,
+        schema: &KeySchema,
+    ) -> Option<Grant> {
+        let view = self.view().filter(|_| !self.has_expired(requester))?;
+        let grant = view.grant(requester, access)?;
+        let is_allowed =
+            match (grant, request.parts().iter().find(|part| part.table == access.table)) {
+                (Grant::Always, _) => true,
+                (Grant::PerRequest, None) => view.has_allowed_page(requester, access, request),
+                (Grant::PerRequest, Some(part)) => {
+                    Decider::new(view, requester.clone(), self.now())?
+                        .allows_part(request, part, schema)
+                }
+            };
+        is_allowed.then_some(grant)
+    }
+
+    /// Whether the requester has a session that has ended.
+    pub(crate) fn has_expired(&self, requester: &Requester) -> bool {
+        matches!(&requester.identity, Identity::Issued(key) if key.expires_at.is_some() && key.check_expiry(self.now()).is_err())
     }
 
     /// `None` without a snapshot, or if the requester's key is no longer valid.

@@ -9,12 +9,13 @@ use stator_access::{
     Route, Snapshot, TableRules,
 };
 use stator_dax_cache::TableId;
+use stator_dax_codec::read::{CapacityMode, Few, ReadRequest, TableItems};
 use stator_dax_codec::wire::has_distinct_members;
 use stator_model::operations::{
     BatchGetItemRequest, GetItemRequest, ItemProjection, QueryRequest, ReturnConsumedCapacity,
     ScanRequest, Select,
 };
-use stator_model::{ApiError, Operation, PrimaryKey};
+use stator_model::{ApiError, KeySchema, Operation, PrimaryKey};
 use stator_policy::KeyKind;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -59,6 +60,8 @@ pub(crate) struct View {
     closed_tables: BTreeSet<String>,
     pub(super) arn_prefix: String,
     tables: BTreeMap<String, TableRules>,
+    /// Empty in front of release 0.5.
+    table_ids: BTreeMap<String, TableId>,
     region: String,
     /// Covers the closed tables, and the rules of tables with a resource policy.
     policies_hash: u64,
@@ -88,7 +91,7 @@ impl View {
     pub(super) fn parse(json: &[u8], region: &str, received: Instant) -> Option<Self> {
         let snapshot: Snapshot = serde_json::from_slice(json).ok()?;
         let keys = KeyDirectory::new(snapshot.directory()?);
-        let Snapshot { account_id, tables, closed_tables, is_encrypted, .. } = snapshot;
+        let Snapshot { account_id, tables, table_ids, closed_tables, is_encrypted, .. } = snapshot;
         let hash = |with_tags: bool| {
             let rules = tables.iter().map(|(name, table)| (name, &table.own));
             let rules: Vec<_> = rules
@@ -105,6 +108,10 @@ impl View {
             policies_hash: hash(false)?,
             tags_hash: hash(true)?,
             grants: Grants::default(),
+            table_ids: table_ids
+                .into_iter()
+                .map(|(name, id)| (name, TableId::from_text(&id)))
+                .collect(),
             received,
             is_encrypted,
             keys,
@@ -117,14 +124,16 @@ impl View {
         self.limits_administrators || self.keys.directory.rows().next().is_some()
     }
 
-    /// Returns the tables whose entries must be dropped when this view replaces `before`: those newly closed or deleted.
+    /// Returns the tables whose entries must be dropped when this view replaces `before`: those newly closed, deleted or recreated.
     ///
     /// A table that has lost its resource policy counts too: it may have been recreated, and administrators now read it unchecked.
     pub(super) fn outdated_tables<'v>(&'v self, before: Option<&'v Self>) -> Vec<&'v String> {
         let Some(before) = before else { return self.closed_tables.iter().collect() };
         let gone = before.tables.iter().filter(|(name, old)| {
-            let new = self.tables.get(*name);
-            new.is_none_or(|new| old.own.policy.is_some() && new.own.policy.is_none())
+            let (new, ids) =
+                (self.tables.get(*name), before.table_id(name).zip(self.table_id(name)));
+            ids.is_some_and(|(old, new)| old != new)
+                || new.is_none_or(|new| old.own.policy.is_some() && new.own.policy.is_none())
         });
         let closed = self.closed_tables.difference(&before.closed_tables);
         closed.chain(gone.map(|(name, _)| name)).collect()
@@ -135,6 +144,11 @@ impl View {
         self.tables.get(self.name(given))
     }
 
+    /// Returns the id of the table to which the rules of that name belong.
+    pub(crate) fn table_id(&self, given: &str) -> Option<TableId> {
+        self.table_ids.get(self.name(given)).copied()
+    }
+
     pub(super) fn open_table(&self, given: &str) -> Option<&TableRules> {
         self.table(given).filter(|_| !self.closed_tables.contains(self.name(given)))
     }
@@ -142,6 +156,17 @@ impl View {
     /// Returns what this view has remembered of such an access.
     pub(super) fn grant(&self, requester: &Requester, access: Access<'_>) -> Option<Grant> {
         self.grants.get(&self.subject(requester, access)?)
+    }
+
+    /// Whether this view has allowed the requester exactly this page.
+    pub(super) fn has_allowed_page(
+        &self,
+        requester: &Requester,
+        access: Access<'_>,
+        request: &ReadRequest<'_>,
+    ) -> bool {
+        self.subject(requester, access)
+            .is_some_and(|subject| self.grants.has_page(subject, request))
     }
 
     fn subject(&self, requester: &Requester, access: Access<'_>) -> Option<Subject> {
@@ -175,25 +200,57 @@ impl Decider {
 
     /// Remembers a read that this decider has allowed, and whose table id the upstream has confirmed since the view arrived.
     /// `requester` is the one that the decider was made for.
-    pub(crate) fn remember(&self, requester: &Requester, access: Access<'_>) {
+    pub(crate) fn remember(
+        &self,
+        requester: &Requester,
+        access: Access<'_>,
+        request: &ReadRequest<'_>,
+    ) {
         let varies = |kinds: &[KeyKind]| self.may_depend_on(access.table, kinds);
         let grant = match varies(&REQUEST_KEYS) || varies(&VOLATILE_KEYS) {
             true => Grant::PerRequest,
             false => Grant::Always,
         };
-        let subject = self.view.subject(requester, access);
-        if let Some(subject) = subject.filter(|it| self.view.grants.get(it).is_none()) {
+        let Some(subject) = self.view.subject(requester, access) else { return };
+        if self.view.grants.get(&subject).is_none() {
             self.view.grants.insert(subject, requester, grant);
+        }
+        if grant == Grant::PerRequest && !varies(&VOLATILE_KEYS) {
+            self.view.grants.insert_page(subject, requester, request);
         }
     }
 
     /// For a read of one whole item, without options.
     pub(crate) fn allows_item(&self, operation: Operation, table: &str, key: &PrimaryKey) -> bool {
+        let facts = Facts::read(std::slice::from_ref(key), None, ReturnConsumedCapacity::None);
+        self.allows(Permission { action: operation.action(), table, index: None, facts })
+    }
+
+    /// For the `part` of one table in a GetItem or BatchGetItem, as the cache has parsed it.
+    pub(super) fn allows_part(
+        &self,
+        request: &ReadRequest<'_>,
+        part: &TableItems<'_>,
+        schema: &KeySchema,
+    ) -> bool {
+        let Some(mut keys) =
+            part.keys.iter().map(|key| key.decode(schema)).collect::<Option<Few<_>>>()
+        else {
+            return false;
+        };
+        // A policy sees only the set of partition keys, and a batch often has few.
+        keys.dedup_by(|first, second| first.partition_key() == second.partition_key());
+        let capacity = match request.capacity {
+            CapacityMode::None => ReturnConsumedCapacity::None,
+            CapacityMode::Total => ReturnConsumedCapacity::Total,
+            CapacityMode::Indexes => ReturnConsumedCapacity::Indexes,
+        };
+        let facts = Facts::read(&keys, part.projection.as_deref(), capacity);
         self.allows(Permission {
-            action: operation.action(),
-            table,
+            action: request.operation.action(),
+            table: &part.table,
             index: None,
-            facts: whole(Items::Key(key)),
+            facts,
         })
     }
 

@@ -2,9 +2,12 @@
 //!
 //! [`stator_front`] reads and answers requests. This file adds what only the cache has: the header that tells hits from misses, and requests that the cache passes on as their caller has signed them.
 
+mod hits;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::header::{HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -16,14 +19,16 @@ use stator_dax_upstream::Question;
 use stator_dax_upstream::answer::Answer;
 use stator_front::{
     ApiAnswer, ApiCall, Invocation, OtherCall, OtherProtocol, REPEATED, REPEATED_HEADER, Received,
-    decompressed, operation, read_request,
+    decompressed, operation, read_request, share_with_any_origin,
 };
 use stator_kit::http::AMZ_JSON;
 use stator_kit::memory::Reservation;
 use stator_kit::trace::Trace;
-use stator_model::ApiError;
+use stator_model::operations::DescribeEndpointsResponse;
+use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
 
+pub(crate) use self::hits::HttpHits;
 use super::sidecars::answer_question;
 use super::{Clients, SidecarService};
 use crate::operations::Call;
@@ -47,13 +52,14 @@ impl HttpService {
         {
             return Box::pin(self.refuse(&parts, refusal)).await;
         }
-        match (&parts.method, parts.uri.path()) {
+        let has_origin = parts.headers.contains_key(ORIGIN);
+        let mut response = match (&parts.method, parts.uri.path()) {
             (&Method::POST, "/") => match OtherProtocol::of(&parts.headers) {
                 None => self.post(&parts, body).await,
                 Some(protocol) => Box::pin(self.other_service(protocol, &parts, body)).await,
             },
             (&Method::POST, FEED_PATH) => {
-                Box::pin(self.sidecars.answer(&self.clients, &parts, body)).await
+                return Box::pin(self.sidecars.answer(&self.clients, &parts, body)).await;
             }
             (&Method::GET, "/") => {
                 // The upstream names the host that was asked. Sidecars read the Region from this answer.
@@ -61,8 +67,13 @@ impl HttpService {
                 let text = format!("healthy: dynamodb.{region}.amazonaws.com ");
                 front.text(StatusCode::OK, text)
             }
+            (&Method::OPTIONS, _) if has_origin => return front.preflight(&parts.headers),
             _ => front.not_found(),
+        };
+        if has_origin {
+            share_with_any_origin(response.headers_mut());
         }
+        response
     }
 
     async fn refuse(&self, parts: &Parts, refusal: ApiError) -> Response<Full<Bytes>> {
@@ -122,6 +133,10 @@ impl HttpService {
         let answer = match call {
             Ok(call) => trace.scope(self.run(call, parts, &memory, began)).await,
             Err(refusal) => refusal.into(),
+        };
+        let answer = match operation {
+            Some(Operation::DescribeEndpoints) => with_own_endpoint(answer, parts),
+            _ => answer,
         };
         self.respond(content_type, answer, memory, &trace).await
     }
@@ -189,5 +204,17 @@ impl HttpService {
             response.headers_mut().insert(REPEATED_HEADER, REPEATED);
         }
         response
+    }
+}
+
+/// Replaces the address in the upstream's answer to DescribeEndpoints by the one that the client has used. A client that
+/// discovers endpoints would otherwise write past the cache.
+fn with_own_endpoint(answer: Answer, parts: &Parts) -> Answer {
+    match parts.headers.get(HOST).and_then(|host| host.to_str().ok()) {
+        Some(host) if answer.status.is_success() => {
+            let body = DescribeEndpointsResponse { address: host.to_owned() }.to_json().into();
+            Answer { body, crc32: None, ..answer }
+        }
+        _ => answer,
     }
 }

@@ -5,6 +5,7 @@
 
 mod authorization;
 mod endpoints;
+mod hits;
 mod operations;
 mod reads;
 mod relay;
@@ -38,6 +39,7 @@ use self::endpoints::endpoints;
 use self::reads::Layouts;
 use self::relay::Relay;
 use super::Clients;
+use crate::access::Clearances;
 use crate::attribute_lists::{ListRegistry, SAME_ID};
 use crate::operations::handling::Handling;
 
@@ -82,6 +84,8 @@ impl NativeService {
             native: self,
             port,
             authorized: self.unsigned(),
+            clearances: Clearances::default(),
+            hit_memory: self.clients.memory.reservation(),
             relay: None,
             scanner: Scanner::default(),
             buffer: BytesMut::with_capacity(READ_BYTES),
@@ -127,6 +131,10 @@ struct Connection<'s> {
     native: &'s NativeService,
     port: ClientPort,
     authorized: Authorized,
+    /// Those of the caller in `authorized`.
+    clearances: Clearances,
+    /// Covers the answer of a hit until it is written.
+    hit_memory: Reservation,
     /// Only in a sidecar, for callers that it does not know.
     relay: Option<Relay>,
     scanner: Scanner,
@@ -163,24 +171,20 @@ impl Connection<'_> {
         }
         self.selects_always = preamble.selects_always;
         loop {
+            // An idle connection reserves nothing, and a hit arrives in one read.
+            if self.buffer.is_empty() && !self.read(stream, None, stop).await? {
+                return Ok(());
+            }
+            if let Some(answer) = self.hit() {
+                send(stream, framed(answer, preamble.layered)).await?;
+                self.hit_memory.shrink_to(0);
+                continue;
+            }
             let memory = self.native.clients.memory.reservation();
-            let Some((mut bytes, end)) = self.next(stream, &memory, stop).await? else {
+            let Some((answer, end)) = self.next(stream, &memory, stop).await? else {
                 return Ok(());
             };
-            if preamble.layered {
-                // Header and answer go out in one write, and so in one segment.
-                bytes = [&frame_header(bytes.len()), bytes.as_ref()].concat().into();
-            }
-            let bytes = memory.attach(bytes);
-            let mut write = pin!(async {
-                stream.write_all(&bytes).await?;
-                stream.flush().await
-            });
-            // Nearly every answer is written at once, and then needs neither the clock nor a timer.
-            match futures::poll!(&mut write) {
-                Poll::Ready(written) => written?,
-                Poll::Pending => timeout(TIMEOUT, write).await.map_err(|_| End::Late)??,
-            }
+            send(stream, memory.attach(framed(answer, preamble.layered))).await?;
             if let Some(end) = end {
                 return Err(end);
             }
@@ -228,6 +232,7 @@ impl Connection<'_> {
             }
             match Request::read(&frame, &request) {
                 Ok(Request::Authorize(authorization)) => {
+                    self.clearances = Clearances::default();
                     self.authorized = Box::pin(self.native.authorize(&authorization)).await;
                     if let Some(relay) = &mut self.relay {
                         let unknown = matches!(self.authorized, Authorized::No(..));
@@ -236,6 +241,7 @@ impl Connection<'_> {
                 }
                 // An authorisation that cannot be read counts as none. It is not answered either.
                 Err(_) if frame.method == Method::AuthorizeConnection => {
+                    self.clearances = Clearances::default();
                     self.authorized = self.native.unsigned();
                     if let Some(relay) = &mut self.relay {
                         relay.authorize(None);
@@ -332,8 +338,9 @@ impl Connection<'_> {
                 self.native.keep_lists(&sender, vec![list]).await.map(|()| encode_list_id(id))
             }
             Ok(Request::DefineAttributeList(id)) => match self.native.find_list(id).await {
-                Some(names) => Ok(encode_names(&names)),
-                None => Err(ApiError::validation(format!("Attribute list {id} is not known"))),
+                Ok(Some(names)) => Ok(encode_names(&names)),
+                Err(error) => Err(error),
+                Ok(None) => Err(ApiError::validation(format!("Attribute list {id} is not known"))),
             },
             // `next` has taken these requests already.
             Ok(Request::Authorize(_)) => {
@@ -370,6 +377,26 @@ impl Connection<'_> {
         };
         self.pace.moved(read);
         Ok(read > 0)
+    }
+}
+
+/// Header and answer go out in one write, and so in one segment.
+fn framed(answer: Bytes, is_layered: bool) -> Bytes {
+    match is_layered {
+        true => [&frame_header(answer.len()), answer.as_ref()].concat().into(),
+        false => answer,
+    }
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: Bytes) -> Result<(), End> {
+    let mut write = pin!(async {
+        stream.write_all(&bytes).await?;
+        stream.flush().await
+    });
+    // Nearly every answer is written at once, and then needs neither the clock nor a timer.
+    match futures::poll!(&mut write) {
+        Poll::Ready(written) => Ok(written?),
+        Poll::Pending => Ok(timeout(TIMEOUT, write).await.map_err(|_| End::Late)??),
     }
 }
 
@@ -440,6 +467,7 @@ impl NativeService {
                 key.caller.session().map_or_else(|| key.caller.arn(), |session| &session.role_arn);
             self.lists.charge(owner, &lists).await?;
         }
+        self.lists.publish(&lists).await?;
         if let Some(cluster) = self.clients.proxy.mode.cluster() {
             let is_new = |list: &&AttributeList| self.lists.names(list.id).is_none();
             let new: Vec<_> = lists.iter().filter(is_new).cloned().collect();
@@ -453,17 +481,21 @@ impl NativeService {
     }
 
     /// The names of a list whose id this node or another has given to a client.
-    async fn find_list(&self, id: ListId) -> Option<Arc<[String]>> {
+    async fn find_list(&self, id: ListId) -> Result<Option<Arc<[String]>>, ApiError> {
         if let Some(names) = self.lists.find(id).await {
-            return Some(names);
+            return Ok(Some(names));
         }
-        let cluster = self.clients.proxy.mode.cluster()?;
-        let list = AttributeList::new(cluster.find_list(id).await?);
-        if list.id != id {
-            return None;
-        }
+        let of_peers = match self.clients.proxy.mode.cluster() {
+            Some(cluster) => cluster.find_list(id).await.map(AttributeList::new),
+            None => None,
+        };
+        let list = match of_peers.filter(|list| list.id == id) {
+            Some(list) => Some(list),
+            None => self.lists.find_published(id).await?,
+        };
+        let Some(list) = list else { return Ok(None) };
         let names = Arc::clone(&list.names);
-        self.lists.keep(vec![list]).await.ok()?;
-        Some(names)
+        self.lists.keep(vec![list]).await?;
+        Ok(Some(names))
     }
 }

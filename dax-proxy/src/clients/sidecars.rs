@@ -214,7 +214,7 @@ async fn visible(
     for name in names {
         if decider.view.table(name).is_some()
             && proxy.known_table(name, Instant::now()).await.is_ok()
-            && let Some(table) = proxy.tables.confirm(name, decider.view.received).await
+            && let Some(table) = proxy.confirm_table(&decider.view, name).await
         {
             tables.insert(*table.handle.id().as_bytes(), (name, table));
         }

@@ -15,7 +15,7 @@ const STEP: Duration = Duration::from_millis(100);
 const ALONE: Fault = Fault { peers: Some(Cut::Hangs), lease: true };
 
 impl World {
-    fn serves_hits(&self, name: &str) -> bool {
+    pub(super) fn serves_hits(&self, name: &str) -> bool {
         let node = self.node(name);
         node.lives() && node.proxy.mode.may_hit(Instant::now())
     }
@@ -184,6 +184,7 @@ fn a_handover_waits_for_the_lease_of_a_replica_that_is_cut_off() {
 fn entries_outlast_the_death_of_a_replica_while_the_api_server_is_slow() {
     let hits = median(async |world| {
         let (_, [dead, other]) = world.all_hold_the_first().await?;
+        world.end_no_entry_by_age();
         world.network.api.set_latency(SECOND);
         world.node(dead).kill().await;
         let mut outcomes = Vec::new();

@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use stator_dax_cluster::forward::{Forward, ForwardError, Forwarded, Purpose};
 use stator_dax_cluster::message::{
-    Applied, Apply, Call as _, Covers, Doubt, Freed, Greeting, Hello, Renew, Renewal, Resigned,
-    Settle, Settled, Streams, Vouch, Warm,
+    AllLists, Applied, Apply, Call as _, Covers, Doubt, Freed, Greeting, Hello, Profile, Renew,
+    Renewal, Replicate, Resigned, Resume, Settle, Settled, Streams, Vouch, Warm,
 };
 use stator_dax_cluster::peer::Peer;
 use stator_dax_cluster::peer_server::PeerServer;
@@ -28,6 +28,9 @@ use super::upstream::way;
 /// The calls that release 0.4 lacks.
 const NEW_CALLS: [&str; 6] =
     [Resigned::PATH, Freed::PATH, Doubt::PATH, Warm::PATH, Streams::PATH, Covers::PATH];
+
+/// The calls that release 0.5 lacks, too.
+const NEWEST_CALLS: [&str; 4] = [Resume::PATH, Replicate::PATH, Profile::PATH, AllLists::PATH];
 
 pub(super) struct Network {
     pub(super) random: Arc<SeededRandom>,
@@ -52,12 +55,14 @@ struct State {
 pub(super) enum Release {
     /// 0.4. The process runs the current code, but neither makes nor answers the [`NEW_CALLS`] and the fills of replicas.
     Former,
+    /// 0.5, without the [`NEWEST_CALLS`].
+    Last,
     Current,
 }
 
 impl Release {
     pub(super) const CURRENT: &[Self] = &[Self::Current];
-    pub(super) const BOTH: &[Self] = &[Self::Former, Self::Current];
+    pub(super) const ALL: &[Self] = &[Self::Former, Self::Last, Self::Current, Self::Current];
 }
 
 /// A process that answers peers.
@@ -132,10 +137,10 @@ impl Network {
         state.faults.get(name).copied().unwrap_or_default()
     }
 
-    fn either_is_former(&self, from: &str, to: &str) -> bool {
+    fn either_is(&self, release: Release, from: &str, to: &str) -> bool {
         let state = self.state.lock();
         let mut processes = [from, to].into_iter().filter_map(|name| state.processes.get(name));
-        processes.any(|process| process.release == Release::Former)
+        processes.any(|process| process.release == release)
     }
 
     fn is_cut(&self, from: &str, to: &str) -> Option<Cut> {
@@ -220,15 +225,31 @@ impl Transport for Link {
         let (link, to) = (self.clone(), peer.name.clone());
         let mistake = self.network.mistake;
         Box::pin(async move {
-            if mistake == Some(Mistake::ChangesAreNotCarriedOut) && path == Apply::PATH {
+            if mistake == Some(Mistake::ChangesAreNotCarriedOut)
+                && [Apply::PATH, Replicate::PATH].contains(&path)
+            {
+                // A `Replicate` begins with its `Apply`.
                 let told: Apply = decode(&body).unwrap();
                 let last = told.first + told.changes.len() as u64 - 1;
                 return Ok(encode(&Applied::UpTo(last)).into());
             }
-            if NEW_CALLS.contains(&path) && link.network.either_is_former(&link.name, &to) {
+            let runs = |release| link.network.either_is(release, &link.name, &to);
+            let is_lacking = match NEWEST_CALLS.contains(&path) {
+                true => runs(Release::Former) || runs(Release::Last),
+                false => NEW_CALLS.contains(&path) && runs(Release::Former),
+            };
+            if is_lacking {
                 link.ask(&to, deadline, |_| Box::pin(async {})).await?;
-                return Err(PeerError::Silent);
+                return Err(PeerError::Unsupported);
             }
+            if mistake == Some(Mistake::ElectionsAreNotCompared) && path == Profile::PATH {
+                return Err(PeerError::Refused);
+            }
+            let body = if mistake == Some(Mistake::NothingIsReplayed) && path == Resume::PATH {
+                ahead(&body)
+            } else {
+                body
+            };
             if mistake == Some(Mistake::BlankLeasesAreFree) && path == Hello::PATH {
                 let greeting = Greeting { is_stopping: false, is_holder: true, may_hold: false };
                 return Ok(encode(&greeting).into());
@@ -276,7 +297,9 @@ impl Transport for Link {
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
         let (link, to) = (self.clone(), peer.name.clone());
         Box::pin(async move {
-            if request.purpose == Purpose::Fill && link.network.either_is_former(&link.name, &to) {
+            if request.purpose == Purpose::Fill
+                && link.network.either_is(Release::Former, &link.name, &to)
+            {
                 return Err(ForwardError::NotPrimary);
             }
             let memory = stator_kit::memory::Budget::default().reservation();
@@ -291,7 +314,7 @@ impl Transport for Link {
                 }),
                 Ok(None) => Err(ForwardError::NotPrimary),
                 Err(PeerError::Refused | PeerError::Absent) => Err(ForwardError::NotSent),
-                Err(PeerError::Silent) => Err(ForwardError::Lost),
+                Err(PeerError::Silent | PeerError::Unsupported) => Err(ForwardError::Lost),
             }
         })
     }
@@ -302,4 +325,11 @@ fn longer(answer: &[u8]) -> Vec<u8> {
         Renewal::Granted { members, .. } => encode(&Renewal::Granted { millis: 20_000, members }),
         Renewal::Ended => encode(&Renewal::Ended),
     }
+}
+
+/// Returns a [`Resume`] that claims every change of its history.
+fn ahead(resume: &[u8]) -> Bytes {
+    let mut resume: Resume = decode(resume).unwrap();
+    resume.position.iter_mut().for_each(|position| position.number = u64::MAX);
+    encode(&resume).into()
 }

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use stator_dax_cache::driven_store::DrivenStore;
-use stator_dax_cache::store::MokaStore;
-use stator_dax_cache::{CacheKey, ItemCache, Observer, QueryCache};
+use stator_dax_cache::store::{MokaStore, Scan};
+use stator_dax_cache::{CacheKey, EntryCopy, ItemCache, Observer, QueryCache};
 use stator_dax_cluster::election::Electorate;
 use stator_dax_cluster::peer::Peer;
 use stator_dax_cluster::peer_server::PeerServer;
 use stator_dax_cluster::{
-    CacheChange, Caches, Cluster, ClusterParts, Member, PageRules, ReplicaSessions,
+    CacheChange, Caches, Cluster, ClusterParts, Member, PageRules, ReplicaSessions, Settings,
 };
 use stator_dax_upstream::answer::Failure;
 use stator_dax_upstream::{TablePeers, Tables, Upstream};
@@ -40,10 +40,10 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Starts a process of that name, with empty caches.
+    /// Starts a process of that name, with empty caches. It elects by the lease, unless its primary is `fixed`.
     pub(super) fn start(
         name: &str,
-        release: Release,
+        (release, fixed): (Release, Option<&str>),
         network: &Arc<Network>,
         upstream: &Arc<ModelUpstream>,
     ) -> Arc<Self> {
@@ -61,7 +61,7 @@ impl Node {
             ItemCache::observed(Box::new(Arc::clone(&held)), Some(TTL), Some(observer));
         let peers = Arc::clone(&publisher) as Arc<dyn TablePeers>;
         let tables = Tables::with_peers(Some(peers), Arc::clone(&upstream), tasks.clone());
-        let queries = Some(QueryCache::new(Box::new(MokaStore::new(1 << 20))));
+        let queries = Some(QueryCache::new(Box::new(MokaStore::new(1 << 20, None))));
         let rules = PageRules {
             is_fresh: network.mistake != Some(Mistake::WritesEndNoPages),
             is_coherent: false,
@@ -79,6 +79,7 @@ impl Node {
         let cluster = Cluster::new(ClusterParts {
             me: member(name),
             peers: NAMES.into_iter().chain([NOBODY]).map(peer).collect(),
+            settings: Settings { election: format!("{fixed:?}"), ..Settings::default() },
             sessions: publisher.sessions(),
             caches,
             transport: Arc::new(link.clone()),
@@ -99,6 +100,7 @@ impl Node {
             auditor: Auditor::off(),
             tasks: tasks.clone(),
             settings: TableSettings {
+                item_ttl: Some(TTL),
                 query_ttl: Some(TTL),
                 fresh_queries: rules.is_fresh,
                 ..TableSettings::default()
@@ -116,7 +118,10 @@ impl Node {
             Arc::new(PeerServer { cluster: Arc::clone(&cluster), handler: Arc::new(handler) });
         let process = Process { peers, release, lives: Arc::clone(&lives) };
         network.attach(name, process);
-        cluster.start(Electorate::Lease(Box::new(link)));
+        cluster.start(match fixed {
+            Some(primary) => Electorate::Fixed(primary.to_owned()),
+            None => Electorate::Lease(Box::new(link)),
+        });
         Arc::new(Self { proxy, held, lives, tasks })
     }
 
@@ -163,11 +168,15 @@ impl Caches for NothingDropped {
         }
     }
 
-    fn keys(&self) -> Vec<CacheKey> {
-        self.0.keys()
+    fn scan_items(&self) -> Scan<CacheKey> {
+        self.0.scan_items()
     }
 
-    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange)) {
+    fn identify_again(&self) {
+        self.0.identify_again();
+    }
+
+    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&EntryCopy<'_>)) {
         self.0.tell(key, now, tell);
     }
 
@@ -179,11 +188,11 @@ impl Caches for NothingDropped {
         self.0.page_rules()
     }
 
-    fn page_keys(&self) -> Vec<CacheKey> {
-        self.0.page_keys()
+    fn scan_pages(&self) -> Scan<CacheKey> {
+        self.0.scan_pages()
     }
 
-    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange> {
-        self.0.page(key, now)
+    fn page(&self, key: &CacheKey, takes_native: bool, now: Instant) -> Option<CacheChange> {
+        self.0.page(key, takes_native, now)
     }
 }

@@ -43,6 +43,10 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
+    pub(super) fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
     /// `None` without peers. `insecure` is for peers on loopback, which need no TLS.
     pub(super) fn options(
         self,

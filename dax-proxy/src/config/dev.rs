@@ -10,17 +10,19 @@ use stator_audit::AuditArgs;
 use stator_kit::sigv4::{AccessKey, AccessKeyArgs};
 use stator_kit::telemetry::TelemetryArgs;
 
-use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, tls_options};
+use super::{
+    CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, endpoint, tls_options,
+};
 use crate::run::{AccessOptions, Options};
 
 /// The flags of `dax-proxy dev`.
 #[derive(Args, Debug)]
 pub struct DevArgs {
-    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache moves to the next when one fails.
+    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache uses those that answer.
     #[arg(
         long,
         env = "STATOR_UPSTREAM",
-        value_delimiter = ',',
+        value_delimiter = ',', value_parser = endpoint,
         default_value = "http://127.0.0.1:8000"
     )]
     upstream: Vec<Uri>,
@@ -92,6 +94,7 @@ impl DevArgs {
         Ok(Options {
             upstream,
             other_upstreams,
+            list_table: None,
             upstream_ca_file: tls.upstream_ca_file,
             // The upstream's own `dev` takes any key.
             upstream_key: key.access_key().unwrap_or_else(|| AccessKey::new("dev", "dev")).into(),

@@ -11,14 +11,20 @@ use stator_audit::AuditArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 
-use super::{CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, tls_options};
+use super::{
+    CacheArgs, ClusterArgs, ConfigError, UpstreamTlsArgs, checked_upstreams, endpoint, table_name,
+    tls_options,
+};
 use crate::run::{AccessOptions, Options, UpstreamKey};
+
+/// A DAX client uses a list of nodes for about four seconds, and a node passes one on for three.
+const CLUSTER_LAME_DUCK: Duration = Duration::from_secs(10);
 
 /// The flags of `dax-proxy serve`.
 #[derive(Args, Debug)]
 pub struct ServeArgs {
-    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache moves to the next when one fails.
-    #[arg(long, env = "STATOR_UPSTREAM", value_delimiter = ',', required = true)]
+    /// Endpoint of the upstream, http or https. With several, separated by commas, the cache uses those that answer.
+    #[arg(long, env = "STATOR_UPSTREAM", value_delimiter = ',', value_parser = endpoint, required = true)]
     upstream: Vec<Uri>,
     /// Region of the upstream. Callers must sign for it.
     #[arg(long, env = "STATOR_REGION", default_value = "us-east-1", value_parser = NonEmptyStringValueParser::new())]
@@ -51,14 +57,17 @@ pub struct ServeArgs {
     /// Port for liveness, readiness, metrics and the log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9091")]
     ops_listen: SocketAddr,
-    /// Where the node keeps its identity.
+    /// Where the node keeps its identity, and the attribute lists of DAX clients.
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: PathBuf,
+    /// Table of the upstream that keeps the attribute lists, too, so that --data-dir need not outlast the process. The node
+    /// creates it when a DAX client first needs a list. With a key of kind cache, its name must begin with stator-cache.
+    #[arg(long, env = "STATOR_LIST_TABLE", value_parser = table_name)]
+    list_table: Option<String>,
     /// Milliseconds between SIGTERM and the closing of the ports. New clients are still served in that time, so that load
-    /// balancers can deregister this node.
-    #[arg(long, env = "STATOR_LAME_DUCK_MILLIS", default_value_t = 0,
-          value_parser = clap::value_parser!(u64).range(..=60_000))]
-    lame_duck_millis: u64,
+    /// balancers and DAX clients can move to other nodes. The default is 10000 with --peers, and else 0.
+    #[arg(long, env = "STATOR_LAME_DUCK_MILLIS", value_parser = clap::value_parser!(u64).range(..=60_000))]
+    lame_duck_millis: Option<u64>,
     #[command(flatten)]
     tls: UpstreamTlsArgs,
     #[command(flatten)]
@@ -77,7 +86,8 @@ pub struct ServeArgs {
 
 impl ServeArgs {
     pub(super) fn lame_duck(&self) -> Duration {
-        Duration::from_millis(self.lame_duck_millis)
+        let default = if self.cluster.has_peers() { CLUSTER_LAME_DUCK } else { Duration::ZERO };
+        self.lame_duck_millis.map_or(default, Duration::from_millis)
     }
 
     pub(super) fn options(self) -> Result<Options, ConfigError> {
@@ -94,6 +104,7 @@ impl ServeArgs {
             cluster,
             ops_listen,
             data_dir,
+            list_table,
             lame_duck_millis: _,
             tls,
             cache,
@@ -109,6 +120,7 @@ impl ServeArgs {
         Ok(Options {
             upstream,
             other_upstreams,
+            list_table,
             upstream_ca_file: tls.upstream_ca_file,
             upstream_key: key
                 .access_key()

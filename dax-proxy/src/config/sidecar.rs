@@ -85,6 +85,7 @@ impl SidecarArgs {
         Ok(Options {
             upstream: checked_upstream(cluster)?,
             other_upstreams: Vec::new(),
+            list_table: None,
             upstream_ca_file: cluster_ca_file,
             upstream_key,
             region,

@@ -57,6 +57,11 @@ impl Observer for ChangePublisher {
         };
         self.sessions.publish(&change, now);
     }
+
+    /// Every replica gets what the primary has read, so that a takeover loses no entry.
+    fn filled(&self, key: &CacheKey) {
+        self.sessions.note_fill(key);
+    }
 }
 
 impl TablePeers for ChangePublisher {

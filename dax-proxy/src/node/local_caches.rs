@@ -1,14 +1,16 @@
 //! Carries out on this node what the primary sends.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use parking_lot::Mutex;
 use stator_dax_cache::lifetimes::LATE_WRITES_WITHIN;
+use stator_dax_cache::store::Scan;
 use stator_dax_cache::{
-    CacheKey, CachedItem, ItemCache, QueryCache, QueryPage, TableHandle, TableId, WriteOutcome,
+    CacheKey, CachedItem, EntryCopy, ItemCache, QueryCache, QueryPage, TableHandle, TableId,
+    WriteOutcome,
 };
 use stator_dax_cluster::{CacheChange, Caches, PageRules};
 use stator_dax_codec::message::{decode, encode};
@@ -48,7 +50,7 @@ impl LocalCaches {
     /// The handle of the table that an entry belongs to. `None`: there are too many tables, and no client uses this one.
     fn table_of_entry(&self, id: TableId) -> Option<TableHandle> {
         let mut sent = self.sent_tables.lock();
-        if sent.len() >= SENT_TABLES_MAX {
+        if sent.len() >= SENT_TABLES_MAX && !sent.contains_key(&id) {
             return self.tables.handle(id);
         }
         Some(sent.entry(id).or_insert_with(|| self.tables.make_handle(id)).clone())
@@ -63,14 +65,14 @@ impl LocalCaches {
             let page = value.and_then(|value| decode::<(_, Vec<u8>)>(value).ok());
             if let (Some(queries), Some((scope, body))) = (&self.queries, page) {
                 let page = QueryPage::new(body.into_boxed_slice().into());
-                queries.store_copy(&table, key, (page, scope, age), now);
+                queries.store_copy(&table, &key, (page, scope, age), now);
             }
             return;
         }
         let item = value.map_or(CachedItem::Absent, CachedItem::from_item_json);
         match age.is_zero() {
             true => self.items.start_write(&table, key).finish(WriteOutcome::Image(item), now),
-            false => self.items.store_copy(&table, key, item, age, now),
+            false => self.items.store_copy(&table, &key, item, age, now),
         }
     }
 
@@ -102,50 +104,49 @@ impl LocalCaches {
     }
 }
 
-/// The age of a copy is never 0, which would mark a write.
-fn age_millis(age: Duration) -> u64 {
-    u64::try_from(age.as_millis()).unwrap_or(u64::MAX).max(1)
-}
-
 impl Caches for LocalCaches {
-    fn keys(&self) -> Vec<CacheKey> {
-        self.items.keys()
+    fn scan_items(&self) -> Scan<CacheKey> {
+        self.items.scan(Arc::clone(self.tables.generations()))
     }
 
-    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&CacheChange)) {
-        let Some(table) = self.handle_of(key) else { return };
-        self.items.tell_held(&table, key, now, |item, age| {
-            tell(&CacheChange::Store {
-                key: key.as_bytes().to_vec(),
-                item: item.item_json().map(Cow::into_owned),
-                age_millis: age_millis(age),
-            });
-        });
+    fn tell(&self, key: &CacheKey, now: Instant, tell: &dyn Fn(&EntryCopy<'_>)) {
+        if let Some(table) = self.handle_of(key) {
+            self.items.tell_held(&table, key, now, tell);
+        }
+    }
+
+    fn identify_again(&self) {
+        self.tables.identify_again();
     }
 
     fn doubt(&self, change: &CacheChange, now: Instant) {
-        if let CacheChange::Drop { key } = change
-            && let Some((_, key)) = CacheKey::from_bytes(key)
-        {
-            self.items.doubt(&key, LATE_WRITES_WITHIN, now);
-        }
+        let (id, key) = match change {
+            CacheChange::Drop { key } => match CacheKey::from_bytes(key) {
+                Some((id, key)) => (id, Some(key)),
+                None => return,
+            },
+            CacheChange::DropTable { table } => (TableId::from_bytes(*table), None),
+            CacheChange::Store { .. } | CacheChange::DropAll => return,
+        };
+        self.tables.make_handle(id).doubt(key.as_ref(), LATE_WRITES_WITHIN, now);
     }
 
     fn page_rules(&self) -> PageRules {
         self.page_rules
     }
 
-    fn page_keys(&self) -> Vec<CacheKey> {
-        self.queries.iter().flat_map(|queries| queries.keys()).collect()
+    fn scan_pages(&self) -> Scan<CacheKey> {
+        self.queries
+            .as_ref()
+            .map_or_else(|| futures::stream::empty().boxed(), |queries| queries.scan())
     }
 
-    fn page(&self, key: &CacheKey, now: Instant) -> Option<CacheChange> {
+    fn page(&self, key: &CacheKey, takes_native: bool, now: Instant) -> Option<CacheChange> {
         let (page, scope, age) = self.queries.as_ref()?.copy(&self.handle_of(key)?, key, now)?;
-        (page.body.len() <= PAGE_BYTES_MAX).then(|| CacheChange::Store {
-            key: key.as_bytes().to_vec(),
-            item: Some(encode(&(scope, page.body.as_ref()))),
-            age_millis: age_millis(age),
-        })
+        let is_taken = takes_native || matches!(page, QueryPage::Json { .. });
+        let value = || Some(encode(&(scope, page.bytes().as_ref())));
+        (is_taken && page.bytes().len() <= PAGE_BYTES_MAX)
+            .then(|| CacheChange::of_copy(key.as_bytes(), value(), age))
     }
 
     fn apply(&self, change: &CacheChange, now: Instant) {

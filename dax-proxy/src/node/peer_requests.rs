@@ -93,6 +93,10 @@ impl PeerHandler for PeerRequests {
         Box::pin(async move { registry.find(id).await.map(|names| names.to_vec()) })
     }
 
+    fn lists_after(&self, id: i64) -> Vec<Vec<String>> {
+        self.lists.after(id)
+    }
+
     fn streams(&self) -> Vec<String> {
         self.proxy.stream_invalidation.iter().flat_map(|streams| streams.table_names()).collect()
     }
@@ -118,7 +122,7 @@ impl PeerHandler for PeerRequests {
             }
             if let Some(view) = proxy.policies.view() {
                 // Confirm first, so that a replica that has noticed a recreated table is not sent the old table again.
-                proxy.tables.confirm(&name, view.received).await;
+                proxy.confirm_table(&view, &name).await;
             }
             match proxy.tables.get(&name, Instant::now()).await {
                 Ok(table) => {

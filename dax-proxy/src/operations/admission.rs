@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use stator_dax_cache::TableId;
-use stator_dax_codec::read::ReadRequest;
+use stator_dax_codec::read::{Few, ReadRequest};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::answer::Refusal;
 use stator_dax_upstream::{Sender, Table};
@@ -12,36 +12,57 @@ use stator_policy::KeyKind;
 use tokio::time::Instant;
 
 use super::{Call, Proxy, handling};
-use crate::access::{Access, Decider, View};
+use crate::access::{Access, Clearances, Decider, Grant, View};
 use crate::sidecar::Read;
 
 impl Proxy {
-    /// Every read asks this or [`Self::admits_at_once`] before it looks into a cache or joins a fill. After `false`, it is passed on.
+    /// Every read asks this or [`Self::admit_at_once`] before it looks into a cache or joins a fill. After `false`, it is passed on.
     pub(super) async fn admits(&self, call: &Call, request: &ReadRequest<'_>) -> bool {
-        let (tables, index) = (request.table_names(), request.index());
-        self.exempts(&call.sender, &tables) || Box::pin(self.authorizes(call, &tables, index)).await
+        self.exempts(&call.sender, &request.table_names())
+            || Box::pin(self.authorizes(call, request)).await
     }
 
-    /// As [`Self::admits`], by earlier decisions. It never waits, so `false` is not final. `tables` are those of the request.
-    pub(super) fn admits_at_once(
+    /// As [`Self::admits`], by earlier decisions. Returns the tables of the request. It never waits, so `None` is not final.
+    pub(super) fn admit_at_once(
         &self,
         sender: &Sender,
+        clearances: &mut Clearances,
         request: &ReadRequest<'_>,
-        tables: &[Arc<Table>],
-    ) -> bool {
+        now: Instant,
+    ) -> Option<Few<Arc<Table>>> {
         let (operation, names, index) = (request.operation, request.table_names(), request.index());
-        match (sender, self.mode.feed_reader()) {
-            _ if self.exempts(sender, &names) => true,
-            (Sender::Pod { key, .. }, Some(feed)) => feed
-                .permits
-                .cover_tables(&Read { key, operation, tables: &names, index }, &self.tables),
-            (Sender::Client(requester), _) => names.iter().zip(tables).all(|(name, table)| {
-                let access = Access { operation, table: name, table_id: table.handle.id(), index };
-                let plain_key = || request.as_plain_get()?.1.decode(&table.key_schema);
-                self.policies.grants(requester, access, plain_key)
-            }),
-            _ => false,
-        }
+        let requester = match (sender, self.mode.feed_reader()) {
+            (Sender::Client(requester), _) => requester,
+            (Sender::Pod { key, .. }, Some(feed)) => {
+                let read = Read { key, operation, tables: &names, index };
+                let tables = self.known_tables(&names, now)?;
+                return (feed.permits.exempt(key)
+                    || feed.permits.cover_tables(&read, &self.tables))
+                .then_some(tables);
+            }
+            (Sender::Pod { .. }, None) => return None,
+            (Sender::Itself, _) => return self.known_tables(&names, now),
+        };
+        let mut admit = |name: &str| {
+            if let Some(table) = clearances.table(operation, name, index) {
+                return (!self.policies.has_expired(requester)).then_some(table);
+            }
+            let table = self.tables.known(name, now)?;
+            let access = Access { operation, table: name, table_id: table.handle.id(), index };
+            let grant = match self.policies.exempt(requester, &[name]) {
+                true => Grant::Always,
+                false => self.policies.grants(requester, access, request, &table.key_schema)?,
+            };
+            if grant == Grant::Always {
+                clearances.remember(operation, name, index, &table);
+            }
+            Some(table)
+        };
+        names.iter().map(|name| admit(name)).collect()
+    }
+
+    fn known_tables(&self, names: &[&str], now: Instant) -> Option<Few<Arc<Table>>> {
+        names.iter().map(|name| self.tables.known(name, now)).collect()
     }
 
     pub(super) fn exempts(&self, sender: &Sender, tables: &[&str]) -> bool {
@@ -84,14 +105,19 @@ impl Proxy {
         let view = decision
             .map_err(|refusal| self.auditor.refuse(sender, operation.as_str(), &refusal))?;
         // If this node knows no such table, the request goes on, and the caller gets the upstream's own answer.
-        let confirmed = Box::pin(self.tables.confirm(table, view.received)).await;
+        let confirmed = Box::pin(self.confirm_table(&view, table)).await;
         if confirmed.is_none() && self.tables.id_of(table).is_some() {
             return Err(unconfirmed().into());
         }
         Ok(())
     }
 
-    /// Returns the ids of the tables `names`, as the upstream has confirmed them since `view` arrived.
+    /// Returns the table `name`, if it is the one to which the rules of `view` belong.
+    pub(crate) async fn confirm_table(&self, view: &View, name: &str) -> Option<Arc<Table>> {
+        self.tables.confirm(name, view.received, view.table_id(name)).await
+    }
+
+    /// Returns the ids of the tables `names`: see [`Self::confirm_table`].
     ///
     /// # Errors
     /// A table does not exist, or the upstream does not confirm its id.
@@ -102,7 +128,7 @@ impl Proxy {
     ) -> Result<Vec<TableId>, ApiError> {
         let mut ids = Vec::new();
         for name in names {
-            let table = self.tables.confirm(name, view.received).await;
+            let table = self.confirm_table(view, name).await;
             ids.push(table.ok_or_else(unconfirmed)?.handle.id());
         }
         Ok(ids)
@@ -148,7 +174,8 @@ impl Proxy {
         !self.mode.is_sidecar() && sender.has_issued_key()
     }
 
-    async fn authorizes(&self, call: &Call, tables: &[&str], index: Option<&str>) -> bool {
+    async fn authorizes(&self, call: &Call, request: &ReadRequest<'_>) -> bool {
+        let (tables, index) = (&request.table_names(), request.index());
         let Call { sender, operation, body, .. } = call;
         if let (Sender::Pod { key, .. }, Some(feed)) = (sender, self.mode.feed_reader()) {
             let read = Read { key, operation: *operation, tables, index };
@@ -163,7 +190,11 @@ impl Proxy {
         let (Some(decider), Sender::Client(requester)) = (decider, sender) else { return false };
         let Ok(ids) = self.confirm_tables(&decider.view, tables).await else { return false };
         for (table, table_id) in tables.iter().zip(ids) {
-            decider.remember(requester, Access { operation: *operation, table, table_id, index });
+            decider.remember(
+                requester,
+                Access { operation: *operation, table, table_id, index },
+                request,
+            );
         }
         true
     }

@@ -82,7 +82,7 @@ impl Proxy {
         Some(fetched.map(|fetched| found(request, fetched)))
     }
 
-    /// Fetches those of the keys that the cache does not hold, and sends all of them to the replicas.
+    /// Fetches those of the keys that the cache does not hold.
     pub(super) async fn fill_batch(
         &self,
         body: &[u8],
@@ -96,10 +96,6 @@ impl Proxy {
             return Ok(());
         };
         self.fill(&Sender::Itself, &mut request, Instant::now(), memory).await?;
-        if let Some(cluster) = self.mode.cluster() {
-            let keys = request.cached.iter().flat_map(|part| &part.keys);
-            keys.for_each(|key| cluster.tell_held(&key.cache_key));
-        }
         Ok(())
     }
 

@@ -125,10 +125,11 @@ impl Proxy {
             Failure::Refused(_) => WriteOutcome::Unknown,
             Failure::Upstream(error) => outcome_of_silence(*error),
         };
+        let changes = self.changes_of_keys(fenced.iter().map(|one| one.ticket.key()));
         for write in fenced {
             write.ticket.finish(outcome.clone(), now);
         }
-        Refusal::from(failure).into()
+        self.settled(tenure, &changes, Refusal::from(failure).into()).await
     }
 }
 

@@ -58,7 +58,7 @@ impl FailedCondition {
 
 impl Proxy {
     /// Drops the item on all nodes, unless this node's entry explains the failure. The other nodes then get that entry,
-    /// because theirs may be older.
+    /// because theirs may be older. Nothing was written, so no page ends then.
     pub(super) fn note_failed_condition(
         &self,
         table: &Table,
@@ -68,7 +68,6 @@ impl Proxy {
         let (table, now) = (&table.handle, Instant::now());
         let key = item_key(table.id(), key);
         if self.items.held(table, &key, now).is_some_and(|held| failed.is_explained_by(&held)) {
-            self.items.end_copies(table, &key, now);
             self.mode.cluster().iter().for_each(|cluster| cluster.tell_held(&key));
         } else {
             self.items.changed_elsewhere(table, key, now);

@@ -36,7 +36,10 @@ fn proxy(listener: &std::net::TcpListener) -> Arc<Proxy> {
         mode: Mode::Single,
         tables: Tables::new(Arc::clone(&upstream), tasks.clone()),
         upstream,
-        items: ItemCache::new(Box::new(MokaStore::new(256 << 20)), Some(Duration::from_secs(300))),
+        items: ItemCache::new(
+            Box::new(MokaStore::new(256 << 20, None)),
+            Some(Duration::from_secs(300)),
+        ),
         queries: None,
         metrics: Arc::new(Metrics::default()),
         strong_fills: true,

@@ -9,7 +9,7 @@ use stator_dax_codec::read::{CapacityMode, ReadRequest, TableItems};
 use stator_dax_codec::wire::{
     Members, ObjectWriter, ReadCapacity, array, batch_parts, item_json, parse_read,
 };
-use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
+use stator_dax_upstream::answer::{Answer, Refusal};
 use stator_model::json::{Object, write_list};
 use stator_model::{ApiError, Operation};
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::reads::Read;
 use super::reads::{Content, Found, FoundItems};
 use super::{Call, Proxy};
+use crate::access::Clearances;
 
 impl Proxy {
     pub(super) async fn read_json(&self, call: &Call) -> Result<Answer, Refusal> {
@@ -24,22 +25,25 @@ impl Proxy {
             return Box::pin(self.pass_parsed(call)).await;
         };
         request.table_names().into_iter().for_each(stator_kit::trace::record_table);
-        let mut found = match self.hit(&call.sender, &request, Instant::now()) {
-            Some(found) => found,
-            // Boxed, so that a hit does not copy the large future of a call to the upstream.
-            None => match Box::pin(self.read(call, &request)).await? {
-                Read::Found(found) => found,
-                Read::Passed(answer) => return Ok(answer),
-            },
-        };
-        if let Content::Items(items) = &mut found.content {
-            self.add_json(&request, items);
-        }
+        let mut found =
+            match self.hit(&call.sender, &mut Clearances::default(), &request, Instant::now()) {
+                Some(found) => {
+                    self.count_hit(call.operation, &found.content);
+                    found
+                }
+                // Boxed, so that a hit does not copy the large future of a call to the upstream.
+                None => match Box::pin(self.read(call, &request)).await? {
+                    Read::Found(found) => found,
+                    Read::Passed(answer) => return Ok(answer),
+                },
+            };
+        self.add_json(&request, &mut found.content);
         answer(call, &request, found).await
     }
 
     /// Adds the JSON to the entries that have only the native encoding, if the request asks for whole items.
-    fn add_json(&self, request: &ReadRequest<'_>, found: &mut FoundItems) {
+    pub(crate) fn add_json(&self, request: &ReadRequest<'_>, content: &mut Content) {
+        let Content::Items(found) = content else { return };
         for (asked, part) in request.cached_parts().zip(&mut found.parts) {
             let items =
                 asked.keys.iter().zip(&mut part.items).filter(|_| asked.projection.is_none());
@@ -58,15 +62,30 @@ pub(super) async fn answer(
     request: &ReadRequest<'_>,
     Found { outcome, content }: Found,
 ) -> Result<Answer, Refusal> {
+    if let (Content::Page(_, QueryPage::Json { body, crc32 }), CapacityMode::None) =
+        (&content, request.capacity)
+    {
+        return Ok(Answer { crc32: Some(*crc32), ..Answer::ok(body.clone(), outcome) });
+    }
+    call.memory.reserve(content.cost_bytes()).await?;
+    let mut body = Vec::new();
+    let crc32 = write_answer(&call.body, request, &content, &mut body)?;
+    Ok(Answer { crc32, ..Answer::ok(body, outcome) })
+}
+
+/// Appends the answer in JSON to the request with the body `sent`. Returns its CRC-32, if that is stored.
+pub(crate) fn write_answer(
+    sent: &[u8],
+    request: &ReadRequest<'_>,
+    content: &Content,
+    out: &mut Vec<u8>,
+) -> Result<Option<u32>, ApiError> {
     match content {
-        Content::Page(_, page) => Ok(page_answer(request, page, outcome)),
+        Content::Page(_, page) => write_page(request, page, out),
         Content::Items(found) if request.operation == Operation::GetItem => {
-            Ok(item_answer(request, &found, outcome)?)
+            write_item(request, found, out)
         }
-        Content::Items(found) => {
-            call.memory.reserve(found.cost_bytes()).await?;
-            Ok(Answer::ok(batch_body(&call.body, request, &found)?, outcome))
-        }
+        Content::Items(found) => write_batch(sent, request, found, out).map(|()| None),
     }
 }
 
@@ -80,11 +99,11 @@ fn projected<'i>(
     Ok(attributes.map(|attributes| item_json(&projection.project(&attributes)).into()))
 }
 
-fn item_answer(
+fn write_item(
     request: &ReadRequest<'_>,
     found: &FoundItems,
-    outcome: CacheOutcome,
-) -> Result<Answer, ApiError> {
+    out: &mut Vec<u8>,
+) -> Result<Option<u32>, ApiError> {
     let ([asked], [part]) = (request.parts(), &*found.parts) else {
         unreachable!("GetItem has one table");
     };
@@ -92,29 +111,31 @@ fn item_answer(
         unreachable!("GetItem has one key, which is processed")
     };
     if request.capacity == CapacityMode::None && asked.projection.is_none() {
-        return Ok(Answer::item(item, outcome));
+        return Ok(Some(item.write_answer(out)));
     }
-    let mut body = ObjectWriter::new();
+    let mut body = Object::begin(out);
     if let Some(json) = projected(asked, item)? {
-        body.member("Item", &json);
+        body.member("Item").extend_from_slice(&json);
     }
     if let Some(consumed) = part.consumed.json(request.capacity, &asked.table) {
-        body.member("ConsumedCapacity", &consumed);
+        body.member("ConsumedCapacity").extend(consumed);
     }
-    Ok(Answer::ok(body.finish(), outcome))
+    body.end();
+    Ok(None)
 }
 
-fn batch_body(
+fn write_batch(
     sent: &[u8],
     request: &ReadRequest<'_>,
     found: &FoundItems,
-) -> Result<Vec<u8>, ApiError> {
+    out: &mut Vec<u8>,
+) -> Result<(), ApiError> {
     let fetched = found.fetched.as_ref().map(|answered| &answered.body);
     let separators = request.parts().iter().map(|asked| asked.table.len() + asked.keys.len() + 8);
     let length =
         found.json_bytes() + fetched.map_or(0, |body| body.len()) + separators.sum::<usize>();
-    let mut json = Vec::with_capacity(length + 64);
-    let mut body = Object::begin(&mut json);
+    out.reserve(length + 64);
+    let mut body = Object::begin(out);
     let mut responses = Object::begin(body.member("Responses"));
     let (mut unprocessed, mut consumed) = (ObjectWriter::new(), Vec::new());
     for (asked, part) in request.cached_parts().zip(&found.parts) {
@@ -148,7 +169,7 @@ fn batch_body(
         body.member("ConsumedCapacity").extend(array(consumed.iter().map(Vec::as_slice)));
     }
     body.end();
-    Ok(json)
+    Ok(())
 }
 
 /// Returns the upstream's `ConsumedCapacity` of one table.
@@ -165,17 +186,24 @@ fn consumed_of(members: &Members<'_>, table_name: &str) -> Option<Vec<u8>> {
     Some(of_table.get().as_bytes().to_vec())
 }
 
-/// Returns the answer to a request that has fetched nothing, and so has consumed nothing.
-fn page_answer(request: &ReadRequest<'_>, page: QueryPage, outcome: CacheOutcome) -> Answer {
+/// A request that has fetched nothing has consumed nothing.
+fn write_page(
+    request: &ReadRequest<'_>,
+    page: &QueryPage,
+    out: &mut Vec<u8>,
+) -> Result<Option<u32>, ApiError> {
+    let QueryPage::Json { body, crc32 } = page else {
+        return Err(ApiError::internal("The page cannot be read."));
+    };
     let consumed = |table| ReadCapacity::default().json(request.capacity, table);
     let Some(consumed) = request.table_names().pop().and_then(consumed) else {
-        return Answer { crc32: Some(page.crc32), ..Answer::ok(page.body, outcome) };
+        out.extend_from_slice(body);
+        return Ok(Some(*crc32));
     };
     // A page is an object with at least a Count.
-    let mut with_capacity = page.body.to_vec();
-    while with_capacity.pop().is_some_and(|last| last != b'}') {}
-    with_capacity.extend_from_slice(b",\"ConsumedCapacity\":");
-    with_capacity.extend_from_slice(&consumed);
-    with_capacity.push(b'}');
-    Answer::ok(with_capacity, outcome)
+    let members = body.trim_ascii_end().strip_suffix(b"}").unwrap_or(body);
+    [members, b",\"ConsumedCapacity\":", &consumed, b"}"]
+        .into_iter()
+        .for_each(|part| out.extend_from_slice(part));
+    Ok(None)
 }

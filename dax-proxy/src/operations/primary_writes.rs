@@ -122,11 +122,33 @@ impl Proxy {
         let Some(cluster) = self.mode.cluster() else {
             return answer;
         };
-        if !answer.status.is_success() || cluster.settle(tenure, changes).await {
+        if !answer.status.is_success() {
+            self.spread_doubts(cluster, changes).await;
+            return answer;
+        }
+        if cluster.settle(tenure, changes).await {
             return answer;
         }
         // The write has happened, and some node may not know it. To a client, 500 leaves open whether a write has happened.
         ApiError::internal("The write could not be propagated to all cache nodes.").into()
+    }
+
+    /// Tells all nodes which of these changes may still take effect. Each reads its own pages, and must keep them only briefly.
+    async fn spread_doubts(&self, cluster: &Cluster, changes: &[CacheChange]) {
+        let now = Instant::now();
+        let is_doubted = |change: &&CacheChange| {
+            let key = match change {
+                CacheChange::Drop { key } => CacheKey::from_bytes(key),
+                CacheChange::DropTable { table } => CacheKey::from_bytes(table),
+                CacheChange::Store { .. } | CacheChange::DropAll => None,
+            };
+            key.is_some_and(|(id, key)| self.tables.make_handle(id).is_doubted(&key, now))
+        };
+        let doubted: Vec<_> = changes.iter().filter(is_doubted).cloned().collect();
+        if !doubted.is_empty() && cluster.is_holder() {
+            cluster.doubt(&doubted).await;
+            doubted.iter().for_each(|change| cluster.sessions.publish(change, Instant::now()));
+        }
     }
 
     /// Drops the table that now has the name of the written one, if that was deleted and recreated meanwhile: the write went

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use stator_dax_cache::item_cache::joined;
 use stator_dax_cache::{CacheKey, PageFillStart, QueryCache, QueryPage};
 use stator_dax_codec::read::TablePage;
-use stator_dax_codec::wire::{Members, ReadCapacity};
+use stator_dax_codec::wire::Members;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Failure, Refusal};
 use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer};
-use stator_model::{ErrorCode, Operation};
+use stator_model::ErrorCode;
 use tokio::time::Instant;
 
 use super::limits::Need;
@@ -29,25 +29,22 @@ struct Miss<'a> {
 }
 
 impl Proxy {
-    /// Returns the stored page, and counts the hit. The sender must be admitted, and this node may serve hits.
+    /// Returns the stored page. The sender must be admitted, and this node may serve hits.
     pub(super) fn held_page(
         &self,
-        operation: Operation,
         asked: &TablePage<'_>,
         table: &Table,
         now: Instant,
     ) -> Option<QueryPage> {
         let (queries, in_use) = (self.queries.as_ref()?, self.use_table(table));
         let (identity, ttl) = (asked.identity.as_ref()?, in_use.query_ttl?);
-        let look_up = |key: &[u8]| queries.lookup(&table.handle, key, ttl, now);
-        let page = CacheKey::borrowed(table.handle.id(), |out| out.extend(identity), look_up)?;
-        self.metrics.page_hit(operation);
-        in_use.counters.page_hits.inc();
-        in_use.counters.page_units_saved.inc_by(ReadCapacity::of_size(page.body.len()).units());
-        Some(page)
+        CacheKey::with_buffer(table.handle.id(), |key| {
+            key.extend(identity);
+            queries.lookup(&table.handle, key, ttl, now)
+        })
     }
 
-    /// Stores the native encoding of a page that was found.
+    /// Replaces a page that was found by its native encoding.
     pub(crate) fn keep_native(
         &self,
         asked: &TablePage<'_>,
@@ -56,7 +53,7 @@ impl Proxy {
         native: &[u8],
     ) {
         if let (Some(queries), Some(key)) = (&self.queries, page_key(asked, table)) {
-            queries.add_native(key, page, native);
+            queries.reencode(&key, page, native);
         }
     }
 
@@ -80,8 +77,10 @@ impl Proxy {
         let entry =
             queries(now).and_then(|queries| Some((queries, key.as_ref()?, in_use.query_ttl?)));
         if entry.is_some() {
-            if let Some(page) = self.held_page(call.operation, asked, &table, now) {
-                return Ok(found(table, page, CacheOutcome::Hit));
+            if let Some(page) = self.held_page(asked, &table, now) {
+                let content = Content::Page(table, page);
+                self.count_hit(call.operation, &content);
+                return Ok(Read::Found(Found { outcome: CacheOutcome::Hit, content }));
             }
             self.metrics.page_miss(call.operation);
             in_use.counters.page_misses.inc();
@@ -189,7 +188,7 @@ mod tests {
         let buffer = Bytes::from(br#"{"Count":0,"Items":[]}        "#.to_vec());
         let body = buffer.slice(..22);
         let page = page_of(&body).unwrap();
-        assert_eq!(page.body, body);
+        assert_eq!(page.bytes(), &body);
         drop(body);
         assert!(buffer.is_unique());
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use stator_dax_cache::{CacheKey, CachedItem, QueryPage, item_key, write_item_key};
+use stator_dax_cache::{CacheKey, CachedItem, QueryPage, item_key};
 use stator_dax_codec::read::{Few, RawKey, ReadRequest, TableItems, Target};
 use stator_dax_codec::wire::ReadCapacity;
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal};
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Call, Proxy};
+use crate::access::Clearances;
 
 /// Most bytes of items in one answer; other keys are unprocessed (docs/internals/dynamodb.md, "Batches"). This counts
 /// JSON, which is never smaller than what DynamoDB counts.
@@ -52,16 +53,21 @@ pub(crate) struct FoundPart {
     pub(crate) consumed: ReadCapacity,
 }
 
+impl Content {
+    /// Returns the memory that an answer costs: its body, and a projection or another encoding of each item.
+    pub(crate) fn cost_bytes(&self) -> usize {
+        2 * match self {
+            Self::Items(found) => found.json_bytes(),
+            Self::Page(_, page) => page.bytes().len(),
+        }
+    }
+}
+
 impl FoundItems {
     /// Returns the size of the items in JSON.
     pub(crate) fn json_bytes(&self) -> usize {
         let items = self.parts.iter().flat_map(|part| &part.items).flatten();
         items.map(CachedItem::json_bytes).sum()
-    }
-
-    /// Returns the memory that an answer costs: its body, and a projection or another encoding of each item.
-    pub(crate) fn cost_bytes(&self) -> usize {
-        2 * self.json_bytes()
     }
 }
 
@@ -81,26 +87,50 @@ impl FoundPart {
 impl Proxy {
     /// Answers a read if the caches hold all of it, and the sender is known to be allowed. `None`: call [`Self::read`].
     /// `now` is a moment after the request has arrived, and the caller has not waited since.
+    ///
+    /// It counts nothing, because the caller may still leave the request to `read`: see [`Self::count_hit`].
     pub(crate) fn hit(
         &self,
         sender: &Sender,
+        clearances: &mut Clearances,
         request: &ReadRequest<'_>,
         now: Instant,
     ) -> Option<Found> {
-        let known = request.table_names().into_iter().map(|name| self.tables.known(name, now));
-        let mut tables: Few<_> = known.collect::<Option<_>>()?;
-        if !self.mode.may_hit(now) || !self.admits_at_once(sender, request, &tables) {
+        let mut tables = self.admit_at_once(sender, clearances, request, now)?;
+        if !self.mode.may_hit(now) {
             return None;
         }
         let content = match &request.target {
             Target::Items(parts) => Content::Items(self.held_items(parts, tables, now)?),
             Target::Page(page) => {
                 let table = tables.pop()?;
-                let page = self.held_page(request.operation, page, &table, now)?;
+                let page = self.held_page(page, &table, now)?;
                 Content::Page(table, page)
             }
         };
         Some(Found { outcome: CacheOutcome::Hit, content })
+    }
+
+    /// Whether hits are audited or traced. They then take the way of a miss, which has the request in JSON.
+    pub(crate) fn records_hits(&self) -> bool {
+        self.auditor.wants_reads() || stator_kit::trace::is_enabled()
+    }
+
+    /// Counts what [`Self::hit`] has found.
+    pub(crate) fn count_hit(&self, operation: Operation, content: &Content) {
+        match content {
+            Content::Items(found) => {
+                for part in &found.parts {
+                    self.count_items(&part.table, part.items.iter().flatten(), 0);
+                }
+            }
+            Content::Page(table, page) => {
+                let counters = &self.use_table(table).counters;
+                self.metrics.page_hit(operation);
+                counters.page_hits.inc();
+                counters.page_units_saved.inc_by(ReadCapacity::of_size(page.bytes().len()).units());
+            }
+        }
     }
 
     /// Authorises a read, and fetches what the caches lack. `call` is the same read in JSON.
@@ -129,7 +159,12 @@ impl Proxy {
         item: CachedItem,
     ) {
         if let Some(key) = key.decode(&table.key_schema) {
-            self.items.reencode(item_key(table.handle.id(), &key), held, item.clone());
+            self.items.reencode(
+                &table.handle,
+                &item_key(table.handle.id(), &key),
+                held,
+                item.clone(),
+            );
         }
         *held = item;
     }
@@ -158,7 +193,7 @@ impl Proxy {
         }
     }
 
-    /// Returns the items of all keys, or `None`. It counts nothing then, because [`Self::read`] looks again.
+    /// Returns the items of all keys, or `None`.
     fn held_items(
         &self,
         asked: &[TableItems<'_>],
@@ -174,9 +209,6 @@ impl Proxy {
         if found.json_bytes() > ANSWER_BYTES_MAX {
             return None;
         }
-        for part in &found.parts {
-            self.count_items(&part.table, part.items.iter().flatten(), 0);
-        }
         Some(found)
     }
 
@@ -191,16 +223,16 @@ impl Proxy {
         }
         let (mut items, mut hashes) =
             (Few::with_capacity(part.keys.len()), Few::with_capacity(part.keys.len()));
-        for key in &part.keys {
-            let key = key.decode(&table.key_schema)?;
-            let look_up = |key: &[u8]| {
-                hashes.push(xxh3_64(key));
-                self.items.lookup(&table.handle, key, now)
-            };
-            let item =
-                CacheKey::borrowed(table.handle.id(), |out| write_item_key(&key, out), look_up);
-            items.push(Some(item?));
-        }
+        CacheKey::with_buffer(table.handle.id(), |buffer| {
+            let table_bytes = buffer.len();
+            for key in &part.keys {
+                buffer.truncate(table_bytes);
+                key.encode(&table.key_schema, buffer)?;
+                hashes.push(xxh3_64(buffer));
+                items.push(Some(self.items.lookup(&table.handle, buffer, now)?));
+            }
+            Some(())
+        })?;
         // The upstream refuses a batch with duplicate keys.
         hashes.sort_unstable();
         hashes.is_sorted_by(|first, second| first < second).then_some(items)

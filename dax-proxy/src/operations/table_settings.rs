@@ -22,6 +22,8 @@ pub type TableTtls = BTreeMap<String, Option<Duration>>;
 pub(crate) struct TableSettings {
     /// `None`: pages are not cached.
     pub(crate) query_ttl: Option<Duration>,
+    /// `None`: items do not expire.
+    pub(crate) item_ttl: Option<Duration>,
     pub(crate) item_ttls: TableTtls,
     pub(crate) query_ttls: TableTtls,
     /// Whether a Query sees every acknowledged write.
@@ -36,15 +38,12 @@ impl Proxy {
             stream_invalidation.watch(table);
         }
         table.in_use.get_or_init(|| {
-            if let Some(ttl) = self.settings.item_ttls.get(&table.name) {
-                table.handle.lifetimes().set_ttl(*ttl);
-            }
+            let (settings, lifetimes) = (&self.settings, table.handle.lifetimes());
+            lifetimes.set_ttl(*settings.item_ttls.get(&table.name).unwrap_or(&settings.item_ttl));
             self.tasks.spawn_background("TTL attribute", self.learn_ttl_attribute(table));
-            let query_ttl = self.settings.query_ttls.get(&table.name).copied();
-            TableUse {
-                query_ttl: query_ttl.unwrap_or(self.settings.query_ttl),
-                counters: self.metrics.of_table(&table.name),
-            }
+            let query_ttl = *settings.query_ttls.get(&table.name).unwrap_or(&settings.query_ttl);
+            lifetimes.set_page_ttl(query_ttl.unwrap_or_default());
+            TableUse { query_ttl, counters: self.metrics.of_table(&table.name) }
         })
     }
 

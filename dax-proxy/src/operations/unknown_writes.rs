@@ -40,12 +40,12 @@ impl Proxy {
                 };
                 match self.keys_of(&items).await {
                     Some(keys) => return self.changes_of_keys(&keys),
-                    None => Some(TablesWritten::Any),
+                    None => Some(TablesWritten::of_call(call)),
                 }
             }
         };
         match tables {
-            Some(tables) => self.changes_of_tables(&tables).await,
+            Some(tables) => self.changes_of_tables(call.operation, &tables).await,
             None => Vec::new(),
         }
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use stator_dax_cache::{CachedItem, WriteOutcome, item_key};
-use stator_dax_cluster::CacheChange;
 use stator_dax_codec::wire::{Members, MembersError, item_json, parse_item, plain_item};
 use stator_dax_upstream::answer::{Answer, CacheOutcome, Refusal, throttled};
 use stator_dax_upstream::{AnswerMemory, Table, UpstreamAnswer, UpstreamError};
@@ -15,6 +14,7 @@ use stator_model::{ApiError, ErrorCode, KeySchema, Operation, PrimaryKey};
 use tokio::time::Instant;
 
 use super::failed_conditions::FailedCondition;
+use super::tables_written::TablesWritten;
 use super::to_end::ToEnd;
 use super::{Call, Proxy};
 
@@ -149,32 +149,12 @@ impl Proxy {
 
     /// A write to a table that the upstream does not describe. Most likely there is no such table, and the upstream says so.
     /// A write that the upstream will refuse as invalid takes this way too.
-    /// If the table was created just now, the caches must drop everything that was read meanwhile.
+    /// If the table was created just now, the caches must drop what was read of it meanwhile.
     pub(super) async fn write_unknown_table(
         self: &Arc<Self>,
         call: &Call,
     ) -> Result<Answer, Refusal> {
-        let (proxy, operation, body) = (Arc::clone(self), call.operation, call.body.clone());
-        let (sender, memory) = (call.sender.clone(), call.memory.clone());
-        let invocation = call.invocation;
-        self.run_to_end("write", call, async move {
-            let answered = proxy
-                .upstream
-                .call_named(&sender, operation, body, invocation, AnswerMemory::Write(&memory))
-                .await;
-            let refused = is_refused(&answered);
-            let answer = match answered {
-                Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
-                Err(error) => error.into(),
-            };
-            if refused {
-                return answer;
-            }
-            let tenure = proxy.tenure();
-            proxy.tables.forget_all();
-            proxy.settled(tenure, &[CacheChange::DropAll], answer).await
-        })
-        .await
+        Box::pin(self.pass_and_drop(call, TablesWritten::of_call(call), false)).await
     }
 }
 

@@ -11,6 +11,7 @@ use stator_dax_upstream::{
     Endpoints, OwnKey, TablePeers, Tables, Upstream, UpstreamOptions, UpstreamStartError,
 };
 
+use super::reclaim::reclaim;
 use super::{Base, CacheOptions, CoherenceOptions, Options, PrimaryOptions, UpstreamKey};
 use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
 use crate::metrics::{SidecarCollector, UsageCollector};
@@ -94,6 +95,14 @@ impl Caches {
         }));
         let peers = Arc::clone(&publisher) as Arc<dyn TablePeers>;
         let tables = Tables::with_peers(Some(peers), Arc::clone(&upstream), base.tasks.clone());
+        let reclaiming = reclaim(
+            Arc::clone(&items),
+            queries.clone(),
+            Arc::clone(tables.generations()),
+            base.tasks.clone(),
+        );
+        base.spawn_until_stopped("reclaim", reclaiming);
+        base.spawn_until_stopped("probes", Arc::clone(&upstream).probe_endpoints());
         let feed_reader = options.sidecar.then(|| {
             Arc::new(FeedReader::new(
                 Arc::clone(&upstream),
@@ -203,6 +212,7 @@ impl Caches {
             tasks: base.tasks.clone(),
             projections: Default::default(),
             settings: TableSettings {
+                item_ttl: options.item_ttl,
                 query_ttl: options.query_ttl,
                 item_ttls: options.item_ttls.clone(),
                 query_ttls: options.query_ttls.clone(),
@@ -232,13 +242,15 @@ type ItemAndQueryCache = (Arc<ItemCache<Failure>>, Option<Arc<QueryCache<Failure
 
 /// The two caches have separate room: else a scan of a big table would empty the item cache.
 fn item_and_query_cache(options: &CacheOptions, observer: Arc<dyn Observer>) -> ItemAndQueryCache {
-    let has_pages = options.query_ttls.values().chain([&options.query_ttl]).any(Option::is_some);
-    let page_bytes = if has_pages { options.size_bytes / 4 } else { 0 };
-    let items = ItemCache::observed(
-        Box::new(MokaStore::new(options.size_bytes - page_bytes)),
-        options.item_ttl,
-        Some(observer),
-    );
-    let queries = has_pages.then(|| QueryCache::new(Box::new(MokaStore::new(page_bytes))));
+    // A replica holds entries of tables whose names it does not know yet. Until it does, they get the longest TTL.
+    let item_ttls: Option<Vec<_>> =
+        options.item_ttls.values().chain([&options.item_ttl]).copied().collect();
+    let item_ttl = item_ttls.and_then(|ttls| ttls.into_iter().max());
+    let page_ttl = options.query_ttls.values().chain([&options.query_ttl]).flatten().max().copied();
+    let page_bytes = if page_ttl.is_some() { options.size_bytes / 4 } else { 0 };
+    let store = MokaStore::new(options.size_bytes - page_bytes, item_ttl);
+    let items = ItemCache::observed(Box::new(store), item_ttl, Some(observer));
+    let queries =
+        page_ttl.map(|ttl| QueryCache::new(Box::new(MokaStore::new(page_bytes, Some(ttl)))));
     (items, queries)
 }

@@ -12,8 +12,8 @@ use super::caches::Caches;
 use super::ports::TlsPort;
 use super::{Base, FILES_INTERVAL, NativeState};
 use crate::clients::{
-    ClientPort, Clients, HttpService, NativeService, Protocol, SidecarService, accept_tls,
-    protocol_of,
+    ClientPort, Clients, HttpHits, HttpService, NativeService, Protocol, SidecarService,
+    accept_tls, protocol_of,
 };
 use crate::metrics::Metrics;
 
@@ -69,19 +69,19 @@ impl ClientPorts {
             async move { http.handle(request).await }
         };
         let server = HttpServer::new(self.server_options("clients"), handler);
-        let native = self.native_connections();
-        // Hands the stream back if it speaks HTTP.
+        let (native, http, clients) =
+            (self.native_connections(), server.clone(), Arc::clone(&self.http.clients));
         let by_protocol = move |stream: TcpStream| {
-            let native = native.clone();
+            let (native, http, hits) =
+                (native.clone(), http.clone(), HttpHits::new(Arc::clone(&clients)));
             async move {
+                let port = ClientPort { address: stream.local_addr().ok()?, tls: false };
+                let peer = Peer::of(&stream, false);
                 match protocol_of(&stream).await? {
-                    Protocol::Http => Some(stream),
-                    Protocol::Native => {
-                        let port = ClientPort { address: stream.local_addr().ok()?, tls: false };
-                        Peer::of(&stream, false).scope(native.serve(stream, port)).await;
-                        None
-                    }
+                    Protocol::Http => peer.scope(http.serve_with_shortcut(stream, hits)).await,
+                    Protocol::Native => peer.scope(native.serve(stream, port)).await,
                 }
+                None
             }
         };
         let tasks = self.tasks.clone();
@@ -99,14 +99,18 @@ impl ClientPorts {
             async move { http.handle(request).await }
         };
         let server = HttpServer::new(self.server_options("clients under TLS"), handler);
-        let (native, http) = (self.native_connections(), server.clone());
+        let (native, http, clients) =
+            (self.native_connections(), server.clone(), Arc::clone(&self.http.clients));
         let by_protocol = move |stream: TcpStream| {
             let (native, http, acceptor) = (native.clone(), http.clone(), config.acceptor());
+            let hits = HttpHits::new(Arc::clone(&clients));
             async move {
                 let port = ClientPort { address: stream.local_addr().ok()?, tls: true };
                 let peer = Peer::of(&stream, true);
                 match accept_tls(stream, acceptor).await? {
-                    (stream, Protocol::Http) => peer.scope(http.serve_connection(stream)).await,
+                    (stream, Protocol::Http) => {
+                        peer.scope(http.serve_with_shortcut(stream, hits)).await
+                    }
                     (stream, Protocol::Native) => peer.scope(native.serve(stream, port)).await,
                 }
                 None

@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use stator_dax_cluster::election::Electorate;
-use stator_dax_cluster::{Cluster, ClusterParts, HttpTransport, Member, TableLease};
+use stator_dax_cluster::{Cluster, ClusterParts, HttpTransport, Member, Settings, TableLease};
 use stator_kit::tls::{
     ALPN_HTTP1, MutualTls, ReloadingClientConfig, ReloadingServerConfig, TlsFiles,
 };
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 
 use super::caches::Caches;
 use super::ports::{Addresses, Ports};
-use super::{Base, ClusterOptions, FILES_INTERVAL, PrimaryOptions, StartError};
+use super::{Base, ClusterOptions, FILES_INTERVAL, Options, PrimaryOptions, StartError, TableTtls};
 use crate::metrics::ClusterCollector;
 use crate::node::{LocalCaches, PeerRequests};
 
@@ -25,6 +26,35 @@ pub(super) fn member(options: &ClusterOptions, node_id: i64, addresses: Addresse
         tls_port: addresses.tls.map(|address| address.port()),
         leader: false,
     }
+}
+
+/// Returns the settings that the nodes compare, spelt as flags.
+fn settings(primary: &PrimaryOptions, options: &Options) -> Settings {
+    let election = match primary {
+        PrimaryOptions::Kubernetes(name) => format!("--lease {name}"),
+        PrimaryOptions::Table { table, name } => {
+            format!("--lease-table {table} with --lease {name}")
+        }
+        PrimaryOptions::Lease(_) => "a lease".to_owned(),
+        PrimaryOptions::Fixed(name) => format!("no lease, and {name} first in --peers"),
+    };
+    let millis = |ttl: &Option<Duration>| ttl.unwrap_or_default().as_millis().to_string();
+    let by_table = |ttls: &TableTtls| {
+        let pairs = ttls.iter().map(|(table, ttl)| format!("{table}={}", millis(ttl)));
+        format!("'{}'", Vec::from_iter(pairs).join(","))
+    };
+    let cache = &options.cache;
+    let flags = [
+        ("--item-ttl-millis", millis(&cache.item_ttl)),
+        ("--query-ttl-millis", millis(&cache.query_ttl)),
+        ("--table-item-ttl-millis", by_table(&cache.item_ttls)),
+        ("--table-query-ttl-millis", by_table(&cache.query_ttls)),
+        ("--fresh-queries", cache.fresh_queries.to_string()),
+        ("--coherent", options.coherence.is_some().to_string()),
+        ("--fill-consistency", if cache.strong_fills { "strong" } else { "eventual" }.to_owned()),
+        ("--list-table", format!("'{}'", options.list_table.as_deref().unwrap_or_default())),
+    ];
+    Settings { election, flags: flags.map(|(flag, value)| (flag.to_owned(), value)).into() }
 }
 
 /// Registers how long the certificates for clients and peers stay valid.
@@ -47,6 +77,7 @@ impl ClusterNode {
     pub(super) fn prepare(
         options: ClusterOptions,
         me: Member,
+        all: &Options,
         listener: TcpListener,
         caches: &Caches,
         base: &Base,
@@ -66,6 +97,7 @@ impl ClusterNode {
         };
         let cluster = Cluster::new(ClusterParts {
             me,
+            settings: settings(&options.primary, all),
             peers: options.peers,
             sessions: caches.publisher.sessions(),
             caches: Arc::new(LocalCaches::new(

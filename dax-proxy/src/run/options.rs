@@ -18,7 +18,7 @@ use crate::sidecar::Role;
 pub struct Options {
     /// The upstream: an endpoint of DynamoDB, or the cache cluster behind a sidecar.
     pub upstream: Uri,
-    /// Other endpoints of the same upstream. The proxy moves to the next when one fails.
+    /// Other endpoints of the same upstream. The proxy spreads its requests over those that answer.
     pub other_upstreams: Vec<Uri>,
     /// PEM of the authorities that an https upstream is verified against.
     pub upstream_ca_file: PathBuf,
@@ -42,6 +42,8 @@ pub struct Options {
     pub ops_listen: SocketAddr,
     /// Where the identity and the attribute lists are kept. `None`: they are as old as the process.
     pub data_dir: Option<PathBuf>,
+    /// The table of the upstream that keeps the attribute lists, for nodes whose directories do not last.
+    pub list_table: Option<String>,
     /// Whether the streams of tables invalidate the caches.
     pub coherence: Option<CoherenceOptions>,
     /// The size, the TTLs and the read consistency of the caches.

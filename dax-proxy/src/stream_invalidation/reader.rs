@@ -277,14 +277,14 @@ impl StreamReader {
                 .held(&self.handle, &key, now)
                 .is_some_and(|held| says_the_same(&held, change))
             {
-                true if items.is_written(&key) => self.handle.end_pages_of(&key),
+                true if items.is_written(&self.handle, &key) => self.handle.end_pages_of(&key),
                 // This node has read the new item, but its replicas and sidecars may hold an older one.
                 true => items.end_copies(&self.handle, &key, now),
                 false => {
                     metrics.changes_dropped.inc();
                     if is_replica {
                         // The next fill may copy the old item from the primary, which may fail before it reads this record.
-                        items.doubt(&key, BRIEF, now);
+                        self.handle.doubt(Some(&key), BRIEF, now);
                     }
                     items.changed_elsewhere(&self.handle, key, now);
                 }

@@ -87,7 +87,7 @@ impl World {
             Upstream::over(exchange, Arc::new(SystemWallClock))
         };
         let tables = Tables::new(Arc::new(upstream()), tasks.clone());
-        let items = ItemCache::new(Box::new(MokaStore::new(1 << 20)), None);
+        let items = ItemCache::new(Box::new(MokaStore::new(1 << 20, None)), None);
         let invalidation = StreamInvalidation::new(
             upstream(),
             Arc::clone(&tables),

@@ -40,6 +40,7 @@ impl Client {
         let options = Options {
             upstream: upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
+            list_table: None,
             upstream_ca_file: directory.join("ca.crt"),
             upstream_key: AccessKey::new("PROXY", secret).into(),
             audit: stator_audit::AuditOptions::default(),

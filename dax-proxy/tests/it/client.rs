@@ -95,6 +95,7 @@ impl Proxy {
         let options = Options {
             upstream: upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
+            list_table: None,
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
             audit: stator_audit::AuditOptions::default(),

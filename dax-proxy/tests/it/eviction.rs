@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use stator_dax_proxy::run::CacheOptions;
 
-use crate::client::{Proxy, cache_options, item, key, query};
+use crate::client::{Proxy, cache_options, eventually, item, key, query};
 
 const SIZE_BYTES: usize = 1024 * 1024;
 const ITEM_BYTES: usize = 16 * 1024;
@@ -20,8 +20,9 @@ async fn a_batch_job_does_not_evict_the_hot_items_or_pages() {
         (proxy.get("hot").await.cache(), page.cache()) == ("hit", "hit")
     };
     assert!(is_hot().await);
-    // The metrics make the cache apply its pending evictions.
-    let settle = async || proxy.ops("/metrics").await;
+    // moka evicts in batches.
+    let evicted = async || proxy.metric("stator_dax_evicted_bytes_total").await;
+    let settle = async |before| eventually("evictions", async || evicted().await > before).await;
     for page in 0..SIZE_BYTES / 2 / ITEM_BYTES {
         proxy.call("Scan", json!({"TableName": "orders", "Limit": page + 1})).await;
     }
@@ -31,9 +32,11 @@ async fn a_batch_job_does_not_evict_the_hot_items_or_pages() {
     }
     let keys: Vec<Value> = names.iter().map(|name| key(name)).collect();
     proxy.call("BatchGetItem", json!({"RequestItems": {"orders": {"Keys": keys}}})).await;
-    settle().await;
+    settle(0).await;
     assert!(is_hot().await);
+
+    let before = evicted().await;
     proxy.put("new", &payload).await;
-    settle().await;
+    settle(before).await;
     assert_eq!(proxy.get("new").await.cache(), "hit", "a full cache takes a new item");
 }

@@ -37,6 +37,7 @@ fn sidecar_options(endpoint: String) -> Options {
     Options {
         upstream: endpoint.parse().unwrap_or_default(),
         other_upstreams: Vec::new(),
+        list_table: None,
         upstream_ca_file: PathBuf::new(),
         upstream_key: AccessKey::new("APP", "app-secret").into(),
         audit: stator_audit::AuditOptions::default(),

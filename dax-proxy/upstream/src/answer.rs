@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
-use stator_dax_cache::CachedItem;
 use stator_dax_codec::wire::MembersError;
 use stator_kit::memory::Exhausted;
 use stator_model::{ApiError, ErrorCode};
@@ -68,12 +67,6 @@ impl Answer {
             request_id: None,
             is_repeated: false,
         }
-    }
-
-    /// The answer to a GetItem of a whole item.
-    pub fn item(item: &CachedItem, outcome: CacheOutcome) -> Self {
-        let (body, crc32) = item.answer();
-        Self { crc32: Some(crc32), ..Self::ok(body, outcome) }
     }
 
     pub fn passed(answered: UpstreamAnswer, outcome: CacheOutcome) -> Self {

@@ -40,6 +40,11 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Pause between two probes of an upstream that does not answer yet.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// An endpoint that leaves a request unanswered for this long is suspected. It is also the interval and the timeout of probes.
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
+/// Asks for a table that does not exist. A storage node confirms an absence with a quorum, so a node that is cut off from its
+/// peers fails this probe, although it still answers other reads.
+const PROBE: Bytes = Bytes::from_static(br#"{"TableName":"stator-cache-probe"}"#);
 /// Time to open a connection for another protocol than HTTP; as long as HTTP connections have.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -154,7 +159,7 @@ impl Upstream {
         tasks: &TaskOwner,
     ) -> Result<Self, UpstreamStartError> {
         let UpstreamOptions { endpoints, key, authorities } = options;
-        let options = client_options(endpoints.current(), &authorities, tasks)?;
+        let options = client_options(endpoints.steady(), &authorities, tasks)?;
         Ok(Self {
             endpoints,
             tls: options.tls.clone(),
@@ -284,7 +289,7 @@ impl Upstream {
         memory: AnswerMemory<'_>,
     ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
-            let mut request = Request::post(self.endpoints.current().clone());
+            let mut request = Request::post(self.endpoints.choose().clone());
             for name in ["content-type", "x-amz-target"] {
                 request = request.header(name, original.get(name).ok_or(UpstreamError::NotSent)?);
             }
@@ -320,7 +325,7 @@ impl Upstream {
         memory: AnswerMemory<'_>,
     ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
-            let mut uri = self.endpoints.current().clone().into_parts();
+            let mut uri = self.endpoints.choose().clone().into_parts();
             uri.path_and_query = parts.uri.path_and_query().cloned();
             let uri = Uri::from_parts(uri).map_err(|_| UpstreamError::NotSent)?;
             let mut request = Request::new(body.clone());
@@ -341,16 +346,18 @@ impl Upstream {
     pub async fn dial(&self) -> Result<RawConnection, UpstreamError> {
         let mut retries = Retries::new(self.endpoints.len(), RETRY_FOR);
         loop {
-            let uri = self.endpoints.current();
+            let uri = self.endpoints.choose();
+            let attempt = self.endpoints.attempt(uri);
             match dial(uri.clone(), self.tls.as_ref(), DIAL_TIMEOUT).await {
                 Ok(stream) => {
+                    attempt.answered();
                     self.note_reachable(true, None);
                     return Ok(Box::new(stream));
                 }
                 Err(error) => {
                     self.metrics.not_sent.inc();
                     self.note_reachable(false, Some(&error));
-                    self.endpoints.failed(uri);
+                    drop(attempt);
                 }
             }
             if !retries.wait(self.outage()).await {
@@ -366,27 +373,29 @@ impl Upstream {
         question: Bytes,
         deadline: Instant,
     ) -> Result<Response<Bytes>, FeedError> {
-        let mut uri = self.endpoints.current().clone().into_parts();
+        let mut uri = self.endpoints.steady().clone().into_parts();
         uri.path_and_query = Some(http::uri::PathAndQuery::from_static(path));
         let uri = Uri::from_parts(uri).map_err(|_| FeedError::NoAnswer)?;
         let request = Request::post(uri).body(question);
         let request = request.map_err(|_| FeedError::NoAnswer)?;
         let key = self.key.current().ok_or(FeedError::NoAnswer)?;
         let request = self.signed(&key.signer, request).map_err(|_| FeedError::NoAnswer)?;
-        let uri = request.uri().clone();
+        let attempt = self.endpoints.attempt(request.uri());
         let answer = self.questions.exchange(request, deadline).await;
+        if answer.as_ref().is_ok_and(|answer| !answer.status().is_server_error()) {
+            attempt.answered();
+        }
         match answer {
             Ok(answer) if answer.status() == StatusCode::OK => Ok(answer),
             Ok(answer) => Err(FeedError::Refused(answer.status())),
             Err(error) => {
                 debug!(%error, "the upstream did not answer a poll for changes");
-                self.endpoints.failed(&uri);
                 Err(FeedError::NoAnswer)
             }
         }
     }
 
-    /// Sends the request that `build` makes for the current endpoint. If it was surely not sent,
+    /// Sends the request that `build` makes for an endpoint. If it was surely not sent,
     /// tries the other endpoints, and then retries for `patience`.
     async fn send_to_any(
         &self,
@@ -422,12 +431,10 @@ impl Upstream {
         deadline: Instant,
     ) -> Result<UpstreamAnswer, UpstreamError> {
         trace::inject(request.headers_mut());
-        let (started, uri) = (Instant::now(), request.uri().clone());
-        let response = client.exchange(request, deadline).await;
+        let started = Instant::now();
+        let response = self.exchange(client, request, deadline).await;
         self.metrics.seconds.observe(started.elapsed().as_secs_f64());
-        if response.as_ref().is_err_and(|error| !error.is_exhausted()) {
-            self.endpoints.failed(&uri);
-        }
+
         match response {
             Ok(response) => {
                 self.note_reachable(true, None);
@@ -447,6 +454,56 @@ impl Upstream {
                 Err(UpstreamError::Lost)
             }
         }
+    }
+
+    /// Sends a request once, and judges its endpoint by the result.
+    async fn exchange(
+        &self,
+        client: &dyn Exchange,
+        request: Request<Bytes>,
+        deadline: Instant,
+    ) -> Result<Response<Bytes>, ClientError> {
+        if self.endpoints.len() == 1 {
+            return client.exchange(request, deadline).await;
+        }
+        let attempt = self.endpoints.attempt(request.uri());
+        let mut exchange = client.exchange(request, deadline);
+        let response = match tokio::time::timeout(SUSPECT_AFTER, &mut exchange).await {
+            Ok(response) => response,
+            Err(_) => {
+                attempt.suspect();
+                exchange.await
+            }
+        };
+        if response
+            .as_ref()
+            .map_or_else(ClientError::is_exhausted, |answer| !answer.status().is_server_error())
+        {
+            attempt.answered();
+        }
+        response
+    }
+
+    /// Returns the endpoints that get no requests, because they have failed.
+    pub fn suspected_endpoints(&self) -> Vec<Uri> {
+        self.endpoints.suspected()
+    }
+
+    /// Probes the suspected endpoints, and restores those that answer. It returns at once if there is only one endpoint.
+    pub async fn probe_endpoints(self: Arc<Self>) {
+        while self.endpoints.len() > 1 {
+            tokio::time::sleep(SUSPECT_AFTER).await;
+            let suspected = self.endpoints.suspected();
+            futures::future::join_all(suspected.iter().map(|uri| self.probe(uri))).await;
+        }
+    }
+
+    async fn probe(&self, uri: &Uri) -> Option<()> {
+        let mut request = self.request(Operation::DescribeTable, PROBE).ok()?;
+        *request.uri_mut() = uri.clone();
+        let request = self.signed_for(&Sender::Itself, request).ok()?;
+        let answer = self.questions.exchange(request, Instant::now() + SUSPECT_AFTER).await.ok()?;
+        (!answer.status().is_server_error()).then(|| self.endpoints.restore(uri))
     }
 
     /// Sends requests until the upstream accepts one that is signed with this key. Until then, `readiness` shows the problem.
@@ -478,7 +535,7 @@ impl Upstream {
         let target = HeaderValue::try_from(operation.target());
         let mut request = Request::new(body);
         *request.method_mut() = Method::POST;
-        *request.uri_mut() = self.endpoints.current().clone();
+        *request.uri_mut() = self.endpoints.choose().clone();
         let headers = request.headers_mut();
         headers.reserve(HEADERS);
         headers.insert(TARGET, target.map_err(|_| UpstreamError::NotSent)?);
@@ -488,7 +545,7 @@ impl Upstream {
     }
 
     fn form_request(&self, form: Bytes) -> Result<Request<Bytes>, UpstreamError> {
-        let request = Request::post(self.endpoints.current().clone())
+        let request = Request::post(self.endpoints.choose().clone())
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         request.body(form).map_err(|_| UpstreamError::NotSent)
     }

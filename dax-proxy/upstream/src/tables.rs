@@ -14,7 +14,7 @@ mod describe;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -93,6 +93,8 @@ pub struct Table {
     refreshing: AtomicBool,
     /// Whether the name may stand for another table by now.
     doubted: AtomicBool,
+    /// Whether the name must be resolved again before the next request uses it.
+    is_superseded: AtomicBool,
     /// Tables that had this name before, while requests may still use them.
     predecessors: Vec<Weak<Table>>,
     /// The name was forgotten while the upstream was asked. Only one request uses this table, and it stores nothing.
@@ -106,6 +108,15 @@ impl Table {
             true => REFRESH_PAUSE,
             false => REFRESH_AFTER,
         }
+    }
+
+    /// Whether the name still stands for this description. A connection that has remembered the table asks this for each hit.
+    pub fn is_current(&self) -> bool {
+        !self.is_superseded.load(Ordering::Acquire)
+    }
+
+    fn supersede(&self) {
+        self.is_superseded.store(true, Ordering::Release);
     }
 
     /// Whether a request that begins now may store entries: see the module.
@@ -130,7 +141,7 @@ impl TableError {
 /// The tables by the names that requests use.
 pub struct Tables {
     upstream: Arc<Upstream>,
-    generations: Generations,
+    generations: Arc<Generations>,
     names: RwLock<BTreeMap<String, Arc<Slot>>>,
     /// `None` in some tests.
     peers: Option<Arc<dyn TablePeers>>,
@@ -182,7 +193,7 @@ impl Tables {
     ) -> Arc<Self> {
         Arc::new(Self {
             upstream,
-            generations: Generations::default(),
+            generations: Arc::default(),
             names: RwLock::new(BTreeMap::new()),
             peers,
             waiting: Semaphore::new(WAITING_MAX),
@@ -202,7 +213,7 @@ impl Tables {
     pub fn known(self: &Arc<Self>, name: &str, now: Instant) -> Option<Arc<Table>> {
         let table = self.current(name)?;
         let age = now.saturating_duration_since(table.known_since);
-        if age >= USE_AT_MOST {
+        if age >= USE_AT_MOST || !table.is_current() {
             return None;
         }
         if age >= table.good_for() {
@@ -227,6 +238,34 @@ impl Tables {
         }
         self.generations.drop_all();
         self.tell_dropped(None);
+    }
+
+    /// Makes the next request of each name resolve it again. The entries stay, unless it then stands for another table.
+    pub fn identify_again(&self) {
+        for slot in self.slots() {
+            let mut state = slot.state.lock();
+            state.forgotten += 1;
+            state.current.iter().for_each(|table| table.supersede());
+        }
+    }
+
+    /// Returns the tables that `name` may stand for, as far as this node holds entries of them, without asking anybody.
+    /// Those are the tables last known by any spelling of the name. If there is none, they are those without a name here.
+    pub fn candidates(&self, name: &str) -> BTreeSet<TableId> {
+        let current = |slot: &Arc<Slot>| slot.state.lock().current.clone();
+        let known: Vec<_> = self.slots().iter().filter_map(current).collect();
+        let same = known.iter().filter(|table| table.name == plain_name(name));
+        let ids: BTreeSet<_> = same.map(|table| table.handle.id()).collect();
+        if !ids.is_empty() {
+            return ids;
+        }
+        let named: BTreeSet<_> = known.iter().map(|table| table.handle.id()).collect();
+        let held = self.generations.handles().into_iter().map(|table| table.id());
+        held.filter(|id| !named.contains(id)).collect()
+    }
+
+    pub fn generations(&self) -> &Arc<Generations> {
+        &self.generations
     }
 
     /// Forgets the table with that id under all its names.
@@ -327,6 +366,7 @@ impl Tables {
         let mut state = slot.state.lock();
         state.forgotten += 1;
         if let Some(table) = state.current.take() {
+            table.supersede();
             self.generations.drop_table(&table.handle);
             self.tell_dropped(Some(table.handle.id()));
             state.previous.push(Arc::downgrade(&table));
@@ -357,6 +397,7 @@ impl Tables {
         // Another request may have asked while this one waited.
         let known = slot.state.lock().current.clone();
         if let Some(table) = known
+            && table.is_current()
             && now.saturating_duration_since(table.known_since) < table.good_for()
         {
             return Ok(table);
@@ -415,6 +456,7 @@ impl Tables {
         let handle = self.generations.handle(described.id);
         state.previous.retain(|table| table.strong_count() > 0);
         if let Some(old) = state.current.take() {
+            old.supersede();
             if old.handle.id() != described.id {
                 self.tell_dropped(Some(old.handle.id()));
             }
@@ -435,6 +477,7 @@ impl Tables {
             known_since: now,
             refreshing: AtomicBool::new(false),
             doubted: AtomicBool::new(false),
+            is_superseded: AtomicBool::new(false),
             predecessors: state.previous.iter().filter(other).cloned().collect(),
             passing: !keeps,
         });
@@ -449,6 +492,11 @@ impl Tables {
     fn slot(&self, name: &str) -> Arc<Slot> {
         if let Some(slot) = self.names.read().get(name) {
             return Arc::clone(slot);
+        }
+        if self.names.read().len() >= NAMES_MAX {
+            // An outage leaves the names that could not be resolved.
+            let is_resolved = |slot: &Slot| slot.state.lock().current.is_some();
+            self.names.write().retain(|_, slot| is_resolved(slot) || !unused(slot, 1));
         }
         if self.names.read().len() >= NAMES_MAX {
             self.forget_all();

@@ -28,8 +28,8 @@ pub enum Items<'a> {
     All,
     /// A request of which only the action is known. It touches at least the key attributes.
     Keys,
-    /// One whole item.
-    Key(&'a PrimaryKey),
+    /// A read of items whose keys and projection are parsed already.
+    Read(&'a [PrimaryKey], Option<&'a ProjectionExpression>),
     /// The keys and the projection of a GetItem, or of one table of a BatchGetItem.
     Get(&'a [Item], &'a ItemProjection),
     /// A PutItem, which touches every attribute of its item.
@@ -67,7 +67,9 @@ impl Items<'_> {
         let of = |item: &Item| key_text(item.get(name));
         Ok(match self {
             Self::None | Self::All | Self::Keys | Self::Scan(_) => Vec::new(),
-            Self::Key(key) => vec![key_text(Some(key.partition_key()))],
+            Self::Read(keys, _) => {
+                keys.iter().map(|key| key_text(Some(key.partition_key()))).collect()
+            }
             Self::Get(keys, _) => keys.iter().map(of).collect(),
             Self::Put(request) => vec![of(&request.item)],
             Self::Update(request) => vec![of(&request.key)],
@@ -88,7 +90,8 @@ impl Items<'_> {
         let keys = keys.into_iter().flat_map(|key| key.partition.iter().chain(&key.sort));
         let mut names = Names(keys.map(|key| key.name.clone()).collect());
         match self {
-            Self::None | Self::All | Self::Keys | Self::Key(_) => {}
+            Self::None | Self::All | Self::Keys => {}
+            Self::Read(_, projection) => names.projection(projection),
             Self::Get(_, projection) => names.projection(projection.parse()?.as_ref()),
             Self::Put(request) => names.write(&copy_of(request)?.validate()?),
             Self::Update(request) => names.write(&copy_of(request)?.validate()?),

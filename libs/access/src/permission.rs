@@ -3,6 +3,7 @@
 use std::iter::once;
 use std::slice;
 
+use stator_model::expression::ProjectionExpression;
 use stator_model::operations::SearchVectorsRequest;
 use stator_model::operations::{
     BatchGetTable, BatchWriteItemRequest, DeleteItemRequest, FilterAndProjection, GetItemRequest,
@@ -13,7 +14,7 @@ use stator_model::operations::{
 };
 use stator_model::partiql::Statement;
 use stator_model::table::Tag;
-use stator_model::{Item, Operation};
+use stator_model::{Item, Operation, PrimaryKey};
 
 use crate::Items;
 
@@ -94,6 +95,21 @@ impl<'a> Facts<'a> {
     pub fn within(self, request: &Facts<'_>) -> Self {
         let Facts { on_failure, return_capacity, transaction, .. } = *request;
         Self { on_failure, return_capacity, transaction, ..self }
+    }
+
+    /// The facts of a GetItem, or of one table of a BatchGetItem, whose keys and projection are parsed already.
+    #[must_use]
+    pub fn read(
+        keys: &'a [PrimaryKey],
+        projection: Option<&'a ProjectionExpression>,
+        capacity: ReturnConsumedCapacity,
+    ) -> Self {
+        Self {
+            items: Items::Read(keys, projection),
+            select: Some(implied_select(projection.is_some(), None)),
+            return_capacity: Some(capacity),
+            ..Self::default()
+        }
     }
 
     fn get(keys: &'a [Item], projection: &'a ItemProjection) -> Self {

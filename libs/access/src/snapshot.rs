@@ -29,6 +29,9 @@ pub struct Snapshot {
     identities: BTreeMap<String, String>,
     /// The rules of each table, by the name of the table.
     pub tables: BTreeMap<String, TableRules>,
+    /// The `TableId` of each table, by its name. Release 0.5 sends none.
+    #[serde(default)]
+    pub table_ids: BTreeMap<String, String>,
     /// The tables whose encryption key is revoked.
     pub closed_tables: BTreeSet<String>,
     /// Whether the store encrypts at rest. Caches then encrypt their files too.

@@ -35,9 +35,10 @@ pub(crate) const LINTERS: [Needed; 2] = [
 ];
 
 /// The Python that `ruff.toml` holds for.
-const PYTHON: [&str; 10] = [
+const PYTHON: [&str; 11] = [
     "examples",
     "tests/dax/caches.py",
+    "tests/dax/large_cluster.py",
     "tests/dax/test_budget.py",
     "tests/dax/test_freshness.py",
     "tests/dax/test_lease_table.py",

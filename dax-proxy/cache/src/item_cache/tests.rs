@@ -1,5 +1,6 @@
 use super::*;
 use crate::entry::tests::{JSON, packed};
+use crate::lifetimes::BRIEF;
 use crate::store::MokaStore;
 use crate::{Generations, TableId};
 
@@ -17,7 +18,7 @@ fn a_write_that_ends_after_its_table_was_dropped_is_told_as_unknown() {
     let (generations, told) = (Generations::default(), Arc::<Told>::default());
     let table = generations.handle(TableId::from_text("t"));
     let observer = Arc::clone(&told) as Arc<dyn Observer>;
-    let store = Box::new(MokaStore::new(1 << 20));
+    let store = Box::new(MokaStore::new(1 << 20, None));
     let cache = ItemCache::<()>::observed(store, None, Some(observer));
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let ticket = cache.start_write(&table, key);
@@ -36,7 +37,7 @@ fn an_entry_lives_for_its_ttl_or_for_ever() {
     for (ttl, after, held) in
         [(Some(minute), minute / 2, true), (Some(minute), minute, false), (None, year, true)]
     {
-        let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), ttl);
+        let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20, None)), ttl);
         let key = CacheKey::new(table.id(), |out| out.push(1));
         let ticket = cache.start_write(&table, key.clone());
         ticket.finish(WriteOutcome::Image(CachedItem::Absent), now);
@@ -49,7 +50,7 @@ fn an_entry_lives_for_its_ttl_or_for_ever() {
 async fn ten_thousand_misses_of_one_key_are_one_read() {
     const READERS: usize = 10_000;
     let table = Generations::default().handle(TableId::from_text("t"));
-    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
+    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20, None)), None);
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let waiting = Arc::new(tokio::sync::Barrier::new(READERS));
     let readers = (0..READERS).map(|_| {
@@ -80,7 +81,7 @@ async fn ten_thousand_misses_of_one_key_are_one_read() {
 #[test]
 fn another_encoding_belongs_to_one_entry() {
     let table = Generations::default().handle(TableId::from_text("t"));
-    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
+    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20, None)), None);
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let now = Instant::now();
     let write = || {
@@ -92,23 +93,23 @@ fn another_encoding_belongs_to_one_entry() {
 
     write();
     let first = held().unwrap();
-    cache.reencode(key.clone(), &first, packed(&first));
+    cache.reencode(&table, &key, &first, packed(&first));
     assert!(is_packed());
     // Another entry with the same content does not count.
     write();
-    cache.reencode(key.clone(), &first, packed(&first));
+    cache.reencode(&table, &key, &first, packed(&first));
     assert!(!is_packed());
     // A dropped entry stays dropped.
     let second = held().unwrap();
     cache.changed_elsewhere(&table, key.clone(), now);
-    cache.reencode(key.clone(), &second, packed(&second));
+    cache.reencode(&table, &key, &second, packed(&second));
     assert!(held().is_none());
 }
 
 #[test]
 fn a_dropped_write_ends_the_entry_and_shortens_the_next_ones() {
     let table = Generations::default().handle(TableId::from_text("t"));
-    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20)), None);
+    let cache = ItemCache::<()>::new(Box::new(MokaStore::new(1 << 20, None)), None);
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let write = |now| {
         let ticket = cache.start_write(&table, key.clone());

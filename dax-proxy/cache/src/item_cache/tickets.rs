@@ -9,7 +9,7 @@ use super::{Age, FillResult, ItemCache, Origin, StoredItem, WriteOutcome};
 use crate::entry::CachedItem;
 use crate::fences::FillFence;
 use crate::generations::TableHandle;
-use crate::key::CacheKey;
+use crate::key::{CacheKey, stored_key};
 
 /// Must be finished. If a ticket is dropped instead, the readers that wait are woken, and one of them fetches the item.
 #[must_use]
@@ -52,17 +52,17 @@ impl<E: Clone> FillTicket<E> {
             return;
         };
         let stored = item.map(|item| {
-            let is_brief = self.age.is_brief || self.cache.doubts.has(&self.key, now);
+            let is_brief = self.age.is_brief || self.table.is_doubted(&self.key, now);
             let origin = if is_brief { Origin::Doubted } else { Origin::Read };
-            let stored = StoredItem::new(&self.table, item.clone(), origin, self.age.elapsed, now);
-            StoredItem { generation: self.generation, ..stored }
+            StoredItem::new(&self.table, item.clone(), origin, self.age.elapsed, now)
         });
-        let mut fences = self.cache.shard(&self.key).lock();
-        // An item from before its table was dropped would replace a valid entry.
-        let stored = stored.filter(|stored| stored.generation == self.table.generation());
-        if let (true, Some(stored)) = (fences.end_fill(&self.key, fence), stored) {
-            self.cache.store.insert(self.key.clone(), stored);
-        }
+        let Self { cache, table, key, generation, .. } = &*self;
+        let mut fences = cache.shard(key).lock();
+        let may_store = fences.end_fill(key, fence) && *generation == table.generation();
+        let Some(stored) = stored.filter(|_| may_store) else { return };
+        cache.store.insert(&stored_key(*generation, key.as_bytes()), stored);
+        drop(fences);
+        cache.observer.iter().for_each(|observer| observer.filled(key));
     }
 }
 

@@ -8,7 +8,7 @@ const TTL: Duration = Duration::from_secs(300);
 fn a_page_lives_to_its_ttl_and_misses_are_fetched_once() {
     let generations = Generations::default();
     let table = generations.handle(TableId::from_text("t"));
-    let cache = QueryCache::<()>::new(Box::new(MokaStore::new(1 << 20)));
+    let cache = QueryCache::<()>::new(Box::new(MokaStore::new(1 << 20, None)));
     let key = CacheKey::new(table.id(), |out| out.extend_from_slice(b"Query{}"));
     let start = Instant::now();
     let PageFillStart::Lead(ticket) = cache.start_fill(&table, &key, PageScope::Ttl, TTL, start)
@@ -32,7 +32,7 @@ fn a_page_lives_to_its_ttl_and_misses_are_fetched_once() {
 fn a_failure_is_shared_but_not_kept_and_a_leader_that_leaves_frees_the_rest() {
     let generations = Generations::default();
     let table = generations.handle(TableId::from_text("t"));
-    let cache = QueryCache::new(Box::new(MokaStore::new(1 << 20)));
+    let cache = QueryCache::new(Box::new(MokaStore::new(1 << 20, None)));
     let key = CacheKey::new(table.id(), |out| out.push(1));
     let now = Instant::now();
     let PageFillStart::Lead(ticket) = cache.start_fill(&table, &key, PageScope::Ttl, TTL, now)
@@ -62,7 +62,7 @@ impl Pages {
     fn new() -> Self {
         let table = Generations::default().handle(TableId::from_text("t"));
         let key = CacheKey::new(table.id(), |out| out.extend_from_slice(b"Query{}"));
-        let cache = QueryCache::new(Box::new(MokaStore::new(1 << 20)));
+        let cache = QueryCache::new(Box::new(MokaStore::new(1 << 20, None)));
         Self { cache, table, key, start: Instant::now() }
     }
 
@@ -95,7 +95,7 @@ impl Pages {
 
     fn hit(&self, second: u64) -> Option<Bytes> {
         let now = self.start + Duration::from_secs(second);
-        Some(self.cache.lookup(&self.table, self.key.as_bytes(), TTL, now)?.body)
+        Some(self.cache.lookup(&self.table, self.key.as_bytes(), TTL, now)?.bytes().clone())
     }
 }
 

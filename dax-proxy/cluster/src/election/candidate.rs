@@ -67,6 +67,8 @@ pub(crate) struct Candidate {
     renewed: Option<Instant>,
     /// Whether a write has succeeded, and no read has shown another holder since.
     holds: bool,
+    /// Whether the tenure of the last successful write has lapsed.
+    has_lapsed: bool,
     /// Whether a write was sent, whatever its outcome, and no read has shown another holder since.
     may_hold: bool,
     /// The version of a blank lease, and when all peers had confirmed that they do not hold a deleted predecessor of it.
@@ -87,6 +89,7 @@ impl Candidate {
             read_at: None,
             renewed: None,
             holds: false,
+            has_lapsed: false,
             may_hold: false,
             is_missing: false,
             vacancy: None,
@@ -143,7 +146,7 @@ impl Candidate {
         sent: Instant,
     ) -> Instant {
         self.known = Some((record, version));
-        (self.renewed, self.holds) = (Some(sent), true);
+        (self.renewed, self.holds, self.has_lapsed) = (Some(sent), true, false);
         self.election.written(sent)
     }
 
@@ -163,6 +166,11 @@ impl Candidate {
     /// Promises not to take over for a while, and returns the token of the promise.
     pub(crate) fn vouch(&mut self, now: Instant) -> u64 {
         self.promise.give(now)
+    }
+
+    /// Records that the tenure has lapsed, so that the next write begins a new one.
+    pub(crate) fn lapsed(&mut self) {
+        self.has_lapsed = true;
     }
 
     /// Whether the last write or read has shown this process as the holder.
@@ -255,7 +263,11 @@ impl Candidate {
     ) -> Attempt {
         // If the response to a takeover was lost, this node already holds the lease, but must still start as a new primary.
         let is_renewal = decision == Decision::Renew && self.holds;
-        let roster = if is_renewal { desired.clone() } else { Roster::default() };
+        let roster = match is_renewal && !self.has_lapsed {
+            true => desired.clone(),
+            // Until the new tenure numbers the changes, a write without a primary must still reach the replicas in sync.
+            false => Roster { in_sync: before.roster.in_sync.clone(), ..Roster::default() },
+        };
         (self.renewed, self.may_hold) = (None, true);
         Attempt {
             record: LeaseRecord {

@@ -121,8 +121,12 @@ fn the_holder_writes_every_five_seconds_and_again_after_an_unknown_outcome() {
     // The answer is lost, and the write has landed.
     assert_eq!(step(&mut holder, 100), Step::Read);
     let (millis, again) = takes(&mut holder, &taken.record, 100);
-    assert_eq!((millis, again.is_in_sync), (100, false));
-    holder.written(again.record.clone(), "3".to_owned(), at(100));
+    assert_eq!((millis, again.is_in_sync), (100, true), "the lost write has kept the list");
+    holder.written(
+        LeaseRecord { roster: Roster::default(), ..again.record.clone() },
+        "3".to_owned(),
+        at(100),
+    );
     assert_eq!(step(&mut holder, 5_099), Step::Keep);
     assert!(matches!(step(&mut holder, 5_100), Step::Write(Attempt { is_in_sync: true, .. })));
     // Now the write has not landed, but still may.

@@ -1,6 +1,5 @@
 //! The session of one replica: its lease, and the changes that it has still to carry out.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,8 +10,9 @@ use tokio::time::Instant;
 
 use super::LEASE;
 use super::pace::Pace;
+use super::queue::Queue;
 use super::warming::Warming;
-use crate::message::{Applied, Apply, CacheChange, Join, Member};
+use crate::message::{Applied, Apply, CacheChange, Join, Member, Position, Replicate};
 use crate::peer::Peer;
 use crate::transport::{Transport, call};
 
@@ -24,17 +24,15 @@ const STALLED_AFTER: Duration = Duration::from_secs(2);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The most that one message holds: a write waits for the message that is under way and for its own.
-const BATCH_BYTES: usize = 1024 * 1024;
-const BATCH_CHANGES: usize = 1_024;
-/// Changes that may wait for one replica; a replica that is further behind is expelled.
-const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-pub struct ReplicaSession {
+pub(crate) struct ReplicaSession {
     pub(super) id: u64,
     pub(super) member: Member,
     /// Whether clients are told of the replica.
     pub(super) listed: AtomicBool,
+    /// The primary's history; `None` for a replica of release 0.5 or 0.4, which takes no positions.
+    pub(super) history: Option<u64>,
+    /// Whether the replica lacks no change from before the session. Until then it gets no lease, and is not in sync.
+    is_caught_up: AtomicBool,
     lease: Mutex<Lease>,
     queue: Mutex<Queue>,
     /// Number of the last change that the replica has carried out; `u64::MAX` when the session has ended.
@@ -51,90 +49,58 @@ struct Lease {
     condemned: bool,
 }
 
-#[derive(Default)]
-struct Queue {
-    changes: VecDeque<CacheChange>,
-    bytes: usize,
-    /// Number of the first change.
-    first: u64,
-    /// Since when the first change waits.
-    since: Option<Instant>,
-    /// The queue was full, and later changes are missing in it: the session must end.
-    overflown: bool,
-}
-
-impl Queue {
-    /// Number of the last change that was queued; if that one is missing, a number that no replica ever reaches.
-    fn last(&self) -> u64 {
-        if self.overflown {
-            return u64::MAX;
-        }
-        self.first + self.changes.len() as u64 - 1
-    }
-
-    /// Forgets changes that have been carried out.
-    fn done(&mut self, up_to: u64, now: Instant) {
-        while self.first <= up_to
-            && let Some(change) = self.changes.pop_front()
-        {
-            self.bytes -= change.size_bytes();
-            self.first += 1;
-        }
-        self.since = (!self.changes.is_empty()).then_some(now);
-    }
-
-    fn batch(&self) -> Vec<CacheChange> {
-        let mut bytes = 0;
-        let fits = |change: &&CacheChange| {
-            let first = bytes == 0;
-            bytes += change.size_bytes();
-            first || bytes <= BATCH_BYTES
-        };
-        self.changes.iter().take(BATCH_CHANGES).take_while(fits).cloned().collect()
-    }
-}
-
 impl ReplicaSession {
-    pub(super) fn new(join: Join, now: Instant) -> Arc<Self> {
+    /// `position` is the primary's, if the replica takes positions.
+    pub(super) fn new(join: Join, position: Option<Position>, now: Instant) -> Arc<Self> {
         Arc::new(Self {
             id: join.session,
             member: join.member,
             listed: AtomicBool::new(join.listed),
+            history: position.map(|position| position.history),
+            is_caught_up: AtomicBool::new(position.is_none()),
             lease: Mutex::new(Lease {
                 // The replica has not asked for a lease yet. A write waits for it as if it had one.
                 end: now + LEASE,
                 condemned: false,
             }),
-            queue: Mutex::new(Queue { first: 1, ..Queue::default() }),
+            queue: Mutex::new(Queue::new(position.map_or(0, |position| position.number))),
             done: watch::Sender::new(0),
             wake: Notify::new(),
             warming: Warming::default(),
         })
     }
 
-    pub(super) fn push(&self, change: &CacheChange, now: Instant) {
-        self.push_under_lock(|| Some(change.clone()), now);
+    /// Queues the journal's change `numbered`.
+    pub(super) fn push(&self, change: &CacheChange, numbered: u64, now: Instant) {
+        self.enqueue(&mut self.queue.lock(), change.clone(), numbered, now);
     }
 
-    /// Queues the change that `change` returns. No other change is queued in between.
-    pub(super) fn push_under_lock(
-        &self,
-        change: impl FnOnce() -> Option<CacheChange>,
-        now: Instant,
-    ) {
-        {
-            let mut queue = self.queue.lock();
-            let Some(change) = change() else { return };
-            if queue.bytes + change.size_bytes() > QUEUE_BYTES_MAX {
-                queue.overflown = true;
-                self.condemn();
-            } else {
-                queue.bytes += change.size_bytes();
-                queue.changes.push_back(change);
-                queue.since.get_or_insert(now);
-            }
+    /// Queues what `change` returns, which has no number of its own. No other change is queued in between.
+    pub(super) fn push_copy(&self, change: impl FnOnce() -> Option<CacheChange>, now: Instant) {
+        let mut queue = self.queue.lock();
+        if let Some(change) = change() {
+            let numbered = queue.numbered;
+            self.enqueue(&mut queue, change, numbered, now);
+        }
+    }
+
+    fn enqueue(&self, queue: &mut Queue, change: CacheChange, numbered: u64, now: Instant) {
+        queue.push(change, numbered, now);
+        if queue.overflown {
+            self.condemn();
         }
         self.wake.notify_one();
+    }
+
+    /// Records that the replica lacks no change from before the session.
+    pub(super) fn caught_up(&self) {
+        self.is_caught_up.store(true, Ordering::Release);
+        self.wake.notify_one();
+    }
+
+    /// Whether the replica has applied every acknowledged write, and will get the next one.
+    pub(super) fn is_in_sync(&self) -> bool {
+        self.is_caught_up.load(Ordering::Acquire) && !self.is_condemned()
     }
 
     pub(super) fn queued_bytes(&self) -> usize {
@@ -173,7 +139,7 @@ impl ReplicaSession {
         let granted = until.map_or(LEASE, |until| LEASE.min(until.saturating_duration_since(now)));
         // Assume a full lease even if a shorter one was granted. Otherwise the first change in a pause would expel every replica.
         lease.end = lease.end.max(now + LEASE);
-        Some(granted)
+        Some(if self.is_caught_up.load(Ordering::Acquire) { granted } else { Duration::ZERO })
     }
 
     /// Whether the lease has run out, so that the replica surely serves no hits. If so, it gets no other.
@@ -192,11 +158,13 @@ impl ReplicaSession {
         on_slow: impl Fn(),
     ) -> &'static str {
         let (mut idle_since, mut pace) = (Instant::now(), Pace::default());
+        let mut has_position = false;
         loop {
             if self.has_ended() {
                 return "the replica ended it";
             }
-            let (first, changes, since, overflown) = {
+            let history = self.history.filter(|_| self.is_caught_up.load(Ordering::Acquire));
+            let (first, (changes, number), since, overflown) = {
                 let queue = self.queue.lock();
                 (queue.first, queue.batch(), queue.since, queue.overflown)
             };
@@ -207,7 +175,8 @@ impl ReplicaSession {
                 tokio::time::sleep_until(end).await;
                 return "it was too far behind";
             }
-            if changes.is_empty() {
+            // A replica learns its first position even if nothing changes.
+            if changes.is_empty() && (has_position || history.is_none()) {
                 let lease_end = self.lease.lock().end;
                 if now >= lease_end.max(idle_since) + FORGOTTEN_AFTER && self.run_out(now) {
                     return "the replica stopped renewing its lease";
@@ -224,8 +193,13 @@ impl ReplicaSession {
             }
             let lease_left = self.lease.lock().end.saturating_duration_since(now);
             let bytes = changes.iter().map(CacheChange::size_bytes).sum();
-            let message = Apply { session: self.id, first, changes };
-            let applied = call(transport, peer, &message, ATTEMPT.min(lease_left)).await;
+            let (apply, time_limit) =
+                (Apply { session: self.id, first, changes }, ATTEMPT.min(lease_left));
+            let position = history.map(|history| Position { history, number });
+            let applied = match self.history {
+                Some(_) => call(transport, peer, &Replicate { apply, position }, time_limit).await,
+                None => call(transport, peer, &apply, time_limit).await,
+            };
             if pace.is_slow_after(bytes, now, Instant::now()) && !self.is_condemned() {
                 on_slow();
                 self.condemn();
@@ -242,6 +216,7 @@ impl ReplicaSession {
                         forward
                     });
                     idle_since = now;
+                    has_position |= position.is_some();
                 }
                 Ok(Applied::Ended) => return "the replica does not know the session",
                 Err(_) => tokio::time::sleep(PAUSE).await,

@@ -66,9 +66,9 @@ fn drop_of(key: u8) -> CacheChange {
 fn primary(answers: bool) -> (Arc<ReplicaSessions>, u64, BoxFuture<'static, ()>) {
     let sessions = Arc::new(ReplicaSessions::default());
     let now = Instant::now();
-    sessions.hold(None, now);
+    sessions.hold(None, now, |_| ());
     let tenure = sessions.tenure(now).unwrap();
-    let session = sessions.join(join(7), now).unwrap();
+    let (session, _) = sessions.join(join(7), Holdings::OlderRelease, now).unwrap();
     write_list(&sessions);
     let peer = Peer { name: "replica".to_owned(), address: "replica:8112".to_owned() };
     let run = Arc::clone(&sessions).run(session, peer, Arc::new(Replica { answers }));
@@ -124,11 +124,11 @@ async fn nothing_is_settled_before_the_list_is_written_without_a_silent_replica(
 #[tokio::test(start_paused = true)]
 async fn nothing_is_settled_before_a_new_tenure_has_written_its_list() {
     let sessions = Arc::new(ReplicaSessions::default());
-    sessions.hold(Some(Instant::now() + LEASE), Instant::now());
-    sessions.join(join(7), Instant::now()).unwrap();
+    sessions.hold(Some(Instant::now() + LEASE), Instant::now(), |_| ());
+    sessions.join(join(7), Holdings::OlderRelease, Instant::now()).unwrap();
     assert_eq!(write_list(&sessions), ["replica"]);
     tokio::time::advance(LEASE).await;
-    sessions.hold(None, Instant::now());
+    sessions.hold(None, Instant::now(), |_| ());
     let tenure = sessions.tenure(Instant::now()).unwrap();
     let mut settled = Box::pin(sessions.settled(tenure));
     assert!(settled.as_mut().now_or_never().is_none());
@@ -152,7 +152,7 @@ async fn a_second_join_ends_no_session_by_itself() {
     let (sessions, tenure, _run) = primary(true);
     sessions.publish(&drop_of(1), Instant::now());
     let mut settled = Box::pin(sessions.settled(tenure));
-    sessions.join(join(8), Instant::now()).unwrap();
+    sessions.join(join(8), Holdings::OlderRelease, Instant::now()).unwrap();
     assert!(settled.as_mut().now_or_never().is_none());
     let renew = |session| Renew { session, listed: true };
     let now = Instant::now();
@@ -164,7 +164,7 @@ async fn a_second_join_ends_no_session_by_itself() {
 #[test]
 fn a_write_does_not_hold_the_listing_while_it_waits_for_the_state() {
     let sessions = ReplicaSessions::default();
-    sessions.hold(None, Instant::now());
+    sessions.hold(None, Instant::now(), |_| ());
     let mut settled = Box::pin(sessions.settled(1));
     let mut poll =
         || settled.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
@@ -186,8 +186,8 @@ fn a_write_does_not_hold_the_listing_while_it_waits_for_the_state() {
 #[tokio::test(start_paused = true)]
 async fn a_copy_of_a_join_opens_no_second_session_also_after_the_first_has_ended() {
     let (sessions, _, _run) = primary(true);
-    assert!(sessions.join(join(7), Instant::now()).is_none());
+    assert!(sessions.join(join(7), Holdings::OlderRelease, Instant::now()).is_none());
     sessions.leave(7);
-    assert!(sessions.join(join(7), Instant::now()).is_none());
-    assert!(sessions.join(join(8), Instant::now()).is_some());
+    assert!(sessions.join(join(7), Holdings::OlderRelease, Instant::now()).is_none());
+    assert!(sessions.join(join(8), Holdings::OlderRelease, Instant::now()).is_some());
 }

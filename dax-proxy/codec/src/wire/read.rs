@@ -7,13 +7,14 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use stator_model::expression::{ExpressionContext, ProjectionExpression};
-use stator_model::{ApiError, AttributeValue, KeyAttribute, KeySchema, Operation, PrimaryKey};
+use stator_model::{ApiError, AttributeValue, KeySchema, Operation, PrimaryKey};
 
 use super::item::parse_item_bytes;
 use super::members::{Members, Object, Record};
 use super::normal::normalised;
 use crate::read::{
-    CapacityMode, Few, Projections, RawKey, ReadRequest, TableItems, TablePage, Target,
+    CapacityMode, Few, KeyCodec, KeyTexts, Projections, RawKey, ReadRequest, TableItems, TablePage,
+    Target,
 };
 
 /// The members that the cache understands. The upstream answers a request with others.
@@ -120,28 +121,61 @@ fn page<'r>(
 }
 
 fn raw_key(json: &str) -> RawKey<'_> {
-    RawKey { bytes: json.as_bytes().into(), decoder: decode_key }
+    RawKey {
+        bytes: json.as_bytes().into(),
+        codec: &KeyCodec { decode: decode_key, texts: key_texts },
+    }
 }
 
 fn decode_key(schema: &KeySchema, json: &[u8]) -> Option<PrimaryKey> {
-    string_key(schema, json).or_else(|| schema.take_key(parse_item_bytes(json).ok()?).ok())
+    match key_texts(schema, json) {
+        Some((partition, sort)) => schema
+            .key_of_values(AttributeValue::string(partition), sort.map(AttributeValue::string))
+            .ok(),
+        None => schema.take_key(parse_item_bytes(json).ok()?).ok(),
+    }
 }
 
-/// Decodes a key of strings, which most keys are, without building a map. `None` is not final.
-fn string_key(schema: &KeySchema, json: &[u8]) -> Option<PrimaryKey> {
-    #[derive(Deserialize)]
-    enum Value {
-        S(String),
-    }
-    let Object(mut attributes) = serde_json::from_slice(json).ok()?;
-    let mut take = |attribute: &KeyAttribute| {
-        let position = attributes.iter().position(|(name, _)| *name == attribute.name)?;
-        let (_, Value::S(text)) = attributes.swap_remove(position);
-        Some(AttributeValue::S(text))
+/// Reads a key of strings without escapes, which most keys are. `json` is valid JSON. `None` is not final.
+fn key_texts<'b>(schema: &KeySchema, json: &'b [u8]) -> Option<KeyTexts<'b>> {
+    let (first, rest) = string_attribute(token(json, b'{')?)?;
+    let (partition, sort, rest) = match &schema.sort_key {
+        None => (first, None, rest),
+        Some(sort_key) => {
+            let (second, rest) = string_attribute(token(rest, b',')?)?;
+            let (partition, sort) =
+                if first.0 == sort_key.name.as_bytes() { (second, first) } else { (first, second) };
+            (sort.0 == sort_key.name.as_bytes()).then_some((
+                partition,
+                Some(str::from_utf8(sort.1).ok()?),
+                rest,
+            ))?
+        }
     };
-    let (partition_key, sort_key) =
-        (take(&schema.partition_key)?, schema.sort_key.as_ref().and_then(take));
-    schema.key_of_values(partition_key, sort_key).ok().filter(|_| attributes.is_empty())
+    let is_key = partition.0 == schema.partition_key.name.as_bytes() && token(rest, b'}').is_some();
+    is_key.then_some((str::from_utf8(partition.1).ok()?, sort))
+}
+
+/// The name and the text of an attribute.
+type StringAttribute<'b> = (&'b [u8], &'b [u8]);
+
+/// Reads `"name":{"S":"text"}`, and returns what follows, too.
+fn string_attribute(json: &[u8]) -> Option<(StringAttribute<'_>, &[u8])> {
+    let (name, rest) = unescaped_string(json)?;
+    let rest = token(token(rest, b':')?, b'{')?.trim_ascii_start().strip_prefix(b"\"S\"")?;
+    let (text, rest) = unescaped_string(token(rest, b':')?)?;
+    Some(((name, text), token(rest, b'}')?))
+}
+
+fn unescaped_string(json: &[u8]) -> Option<(&[u8], &[u8])> {
+    let rest = token(json, b'"')?;
+    let (text, rest) = rest.split_at(rest.iter().position(|byte| matches!(byte, b'"' | b'\\'))?);
+    Some((text, rest.strip_prefix(b"\"")?))
+}
+
+/// Returns what follows `expected`, if that is the next byte after white space.
+fn token(json: &[u8], expected: u8) -> Option<&[u8]> {
+    json.trim_ascii_start().strip_prefix(&[expected])
 }
 
 /// Returns `None` if the upstream refuses the projection, and `Some(None)` if the request has none.
@@ -166,7 +200,7 @@ fn projection(
 
 #[cfg(test)]
 mod tests {
-    use stator_model::ScalarType;
+    use stator_model::{KeyAttribute, ScalarType};
 
     use super::*;
 
@@ -177,18 +211,24 @@ mod tests {
         let schema = KeySchema { partition_key: attribute("p"), sort_key: Some(attribute("s")) };
         for (json, is_key) in [
             (r#"{"s":{"S":"b"},"\u0070":{"S":"\u00e9"}}"#, true),
+            (r#"{ "s" : { "S" : "b é" } , "p":{"S":"}}"} }"#, true),
+            (r#"{"p":{"S":"a\"b"},"s":{"S":"c"}}"#, true),
+            (r#"{"s":{"S":"a"},"s":{"S":"b"}}"#, false),
+            (r#"{"p":{"N":"1"},"s":{"S":"b"}}"#, false),
             (r#"{"p":{"S":"a"}}"#, false),
             (r#"{"p":{"S":"a"},"s":{"S":""}}"#, false),
             (r#"{"p":{"S":"a"},"s":{"S":"b"},"x":{"S":"c"}}"#, false),
             (r#"{"p":{"S":"a"},"s":{"S":"b","N":"1"}}"#, false),
-            (r#"{"p":{"S":"a"},"p":{"S":"b"},"s":{"S":"c"}}"#, false),
+            (r#"{"p":{"S":"a"},"p":{"S":"b"},"s":{"S":"c"}}"#, true),
         ] {
             let model = parse_item_bytes(json.as_bytes()).and_then(|key| schema.take_key(key));
-            assert_eq!(
-                string_key(&schema, json.as_bytes()),
-                model.ok().filter(|_| is_key),
-                "{json}"
-            );
+            let (model, key) = (model.ok(), raw_key(json));
+            assert_eq!((key.decode(&schema), model.is_some()), (model.clone(), is_key), "{json}");
+            let (mut encoded, mut expected) = (Vec::new(), Vec::new());
+            let is_encoded = key.encode(&schema, &mut encoded).is_some();
+            model.iter().for_each(|key| key.encode_partition(&mut expected));
+            model.iter().for_each(|key| key.encode_sort(&mut expected));
+            assert!(encoded == expected || (is_encoded && json.contains(r#""""#)), "{json}");
         }
     }
 

@@ -35,6 +35,15 @@ pub(super) enum Authorized {
 }
 
 impl Authorized {
+    /// Returns the caller, unless its key must be looked up again first.
+    pub(super) fn confirmed_sender(&self, now: Instant) -> Option<&Sender> {
+        let Self::As { sender, signed, confirmed, .. } = self else { return None };
+        let is_unverified =
+            matches!(sender, Sender::Client(Requester { identity: Identity::Unverified, .. }));
+        (is_unverified || (now < *signed + LIFETIME && now < *confirmed + CONFIRM_AFTER))
+            .then_some(sender)
+    }
+
     fn new(sender: Sender, token: Option<&str>) -> Self {
         let now = Instant::now();
         Self::As { sender, token: token.map(Vec::from), signed: now, confirmed: now }
@@ -84,18 +93,14 @@ impl NativeService {
         authorized: &mut Authorized,
         now: Instant,
     ) -> Result<Sender, Bytes> {
+        if let Some(sender) = authorized.confirmed_sender(now) {
+            return Ok(sender.clone());
+        }
         let proxy = &self.clients.proxy;
         let refusal = match authorized {
             Authorized::No(refusal) => refusal.clone(),
-            Authorized::As {
-                sender: sender @ Sender::Client(Requester { identity: Identity::Unverified, .. }),
-                ..
-            } => return Ok(sender.clone()),
             Authorized::As { signed, .. } if now >= *signed + LIFETIME => {
                 encoded(&SigV4Error::ExpiredToken)
-            }
-            Authorized::As { sender, confirmed, .. } if now < *confirmed + CONFIRM_AFTER => {
-                return Ok(sender.clone());
             }
             Authorized::As { sender, token, confirmed, .. } => {
                 let Err(error) = self.clients.gate.confirm(sender, token.as_deref()) else {

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::NativeService;
 use super::reads::NativeRead;
+use crate::access::Clearances;
 use crate::attribute_lists::ListRegistry;
 use crate::operations::Call;
 use crate::operations::reads::Read;
@@ -75,8 +76,9 @@ impl NativeService {
         let proxy = &self.clients.proxy;
         // An audit event needs the translated request.
         if let Some(read) = read.as_ref().filter(|_| !proxy.auditor.wants_reads())
-            && let Some(found) = proxy.hit(&sender, &read.request, now)
+            && let Some(found) = proxy.hit(&sender, &mut Clearances::default(), &read.request, now)
         {
+            proxy.count_hit(operation, &found.content);
             request.tables.iter().for_each(|name| stator_kit::trace::record_table(name));
             let bytes = self.answer_read(read, found.content).await?;
             Trace::current().record_answer(StatusCode::OK, &mut None);
@@ -184,7 +186,7 @@ impl NativeService {
                 return Err(refusal.into());
             }
             for id in missing {
-                if self.find_list(id).await.is_none() {
+                if self.find_list(id).await?.is_none() {
                     return Err(refusal.into());
                 }
             }

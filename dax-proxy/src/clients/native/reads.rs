@@ -32,37 +32,31 @@ pub(super) struct NativeRead<'a, 'b> {
 }
 
 impl NativeService {
+    /// Returns the answer, after it has given `content` the native encoding where that is missing.
     pub(super) async fn answer_read(
         &self,
         read: &NativeRead<'_, '_>,
-        content: Content,
+        mut content: Content,
     ) -> Result<Bytes, Refusal> {
-        match (content, &read.request.target) {
-            (Content::Items(mut found), _) => {
-                read.memory.reserve(found.cost_bytes()).await?;
-                let mut parts = read.request.parts().iter().zip(&found.parts);
-                if parts.any(|(asked, part)| part.present().any(|item| needs_packing(asked, item)))
-                {
-                    Box::pin(self.pack(read, &mut found)).await?;
-                }
-                Ok(items_answer(read, &found)?)
-            }
+        read.memory.reserve(content.cost_bytes()).await?;
+        if let Some(answer) = stored_answer(&read.request, &content, read.maps) {
+            return Ok(answer?);
+        }
+        match (&mut content, &read.request.target) {
+            (Content::Items(found), _) => Box::pin(self.pack(read, found)).await?,
             (Content::Page(table, page), Target::Page(asked)) => {
-                read.memory.reserve(2 * page.body.len()).await?;
-                let native = match page.native {
-                    Some(native) => native,
-                    None => Box::pin(self.encode_page(read, asked, &table, &page)).await?,
-                };
+                let native = Box::pin(self.encode_page(read, asked, table, page)).await?;
                 if native.first() != Some(&NO_ERROR) {
                     return Ok(native);
                 }
-                let (capacity, mode) = (ReadCapacity::default(), read.request.capacity);
-                Ok(page_answer(native, Consumed { table: &asked.table, capacity, mode }, read.maps))
+                *page = QueryPage::Native(native);
             }
             (Content::Page(..), Target::Items(_)) => {
                 unreachable!("only Query and Scan find a page")
             }
         }
+        Ok(stored_answer(&read.request, &content, read.maps)
+            .expect("it has the native encoding now")?)
     }
 
     /// Replaces the JSON of the found items by their native encoding, once their attribute lists are on disk.
@@ -119,7 +113,7 @@ impl NativeService {
     ) -> Result<Bytes, Refusal> {
         let schemas = [(asked.table.to_string(), table.key_schema.clone())].into();
         let shape = self.translated(read.data, &schemas).await?.shape;
-        let answer = Answer::ok(page.body.clone(), CacheOutcome::Hit);
+        let answer = Answer::ok(page.bytes().clone(), CacheOutcome::Hit);
         let native = self.try_encode(read.sender, &shape, Maps::Definite, &answer).await?;
         if native.first() == Some(&NO_ERROR) {
             self.clients.proxy.keep_native(asked, table, page, &native);
@@ -128,15 +122,44 @@ impl NativeService {
     }
 }
 
+/// Returns the answer that is made of the stored bytes; `None` if some lack the native encoding.
+pub(super) fn stored_answer(
+    request: &ReadRequest<'_>,
+    content: &Content,
+    maps: Maps,
+) -> Option<Result<Bytes, ApiError>> {
+    match content {
+        Content::Items(found) => {
+            let mut parts = request.parts().iter().zip(&found.parts);
+            let lacks =
+                parts.any(|(asked, part)| part.present().any(|item| needs_packing(asked, item)));
+            (!lacks).then(|| items_answer(request, found, maps))
+        }
+        Content::Page(_, QueryPage::Native(page)) => {
+            let (table, capacity) = (request.table_names().pop()?, ReadCapacity::default());
+            Some(Ok(page_answer(
+                page.clone(),
+                Consumed { table, capacity, mode: request.capacity },
+                maps,
+            )))
+        }
+        Content::Page(_, QueryPage::Json { .. }) => None,
+    }
+}
+
 /// A projection refers to no attribute list, so it works on either encoding.
 fn needs_packing(asked: &TableItems<'_>, item: &CachedItem) -> bool {
     asked.projection.is_none() && matches!(item, CachedItem::Present(_)) && item.packed().is_none()
 }
 
-fn items_answer(read: &NativeRead<'_, '_>, found: &FoundItems) -> Result<Bytes, ApiError> {
-    let mut parts = read.request.parts().iter().zip(&found.parts).map(|(asked, part)| {
+fn items_answer(
+    request: &ReadRequest<'_>,
+    found: &FoundItems,
+    maps: Maps,
+) -> Result<Bytes, ApiError> {
+    let mut parts = request.parts().iter().zip(&found.parts).map(|(asked, part)| {
         let consumed =
-            Consumed { table: &asked.table, capacity: part.consumed, mode: read.request.capacity };
+            Consumed { table: &asked.table, capacity: part.consumed, mode: request.capacity };
         BatchPart {
             consumed,
             is_projected: asked.projection.is_some(),
@@ -145,11 +168,11 @@ fn items_answer(read: &NativeRead<'_, '_>, found: &FoundItems) -> Result<Bytes, 
             unprocessed: part.unprocessed(asked),
         }
     });
-    if read.request.operation == Operation::BatchGetItem {
+    if request.operation == Operation::BatchGetItem {
         return batch_answer(parts.collect(), found.json_bytes());
     }
     let mut part = parts.next().expect("GetItem has one table");
-    Ok(item_answer(part.items.next().transpose()?, part.consumed, read.maps))
+    Ok(item_answer(part.items.next().transpose()?, part.consumed, maps))
 }
 
 /// `item` must exist, and be packed if it is asked for whole.

@@ -98,7 +98,7 @@ async fn a_failed_renewal_keeps_the_session_and_retries_with_backoff() {
 async fn a_session_that_the_feed_refuses_is_replaced_early() {
     let pod = Pod::start().await;
     assert_eq!(pod.session_after("second", SOON).await, "first");
-    let items = ItemCache::observed(Box::new(MokaStore::new(1_024)), None, None);
+    let items = ItemCache::observed(Box::new(MokaStore::new(1_024, None)), None, None);
     let tables = Tables::with_peers(None, Arc::clone(&pod.upstream), pod.tasks.clone());
     let reader = FeedReader::new(Arc::clone(&pod.upstream), items, tables, Arc::default());
     pod.tasks.spawn_background("feed", async move { reader.run().await });

@@ -53,7 +53,8 @@ pub(crate) struct Nodes {
     pub(crate) nodes: Vec<Node>,
     pub(crate) upstream: FakeUpstream,
     pub(crate) election: Election,
-    cache: CacheOptions,
+    /// For the nodes that start from now on.
+    pub(crate) cache: CacheOptions,
     http: HttpClient,
     _tasks: TaskOwner,
 }
@@ -135,6 +136,7 @@ impl Nodes {
         let options = Options {
             upstream: self.upstream.url.parse().unwrap(),
             other_upstreams: Vec::new(),
+            list_table: None,
             upstream_ca_file: PathBuf::new(),
             upstream_key: AccessKey::new("PROXY", "proxy-secret").into(),
             audit: stator_audit::AuditOptions::default(),

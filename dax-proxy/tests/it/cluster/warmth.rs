@@ -80,3 +80,18 @@ async fn a_slow_replica_has_no_session_until_it_is_fast_again() {
     cluster.set_links(slow, Mode::Open);
     cluster.hit(slow, "a", "2").await;
 }
+
+#[tokio::test]
+async fn nodes_with_another_ttl_say_so_until_it_is_the_same_again() {
+    let mut cluster = Nodes::start(2, Election::FirstPeer).await;
+    let usual = cluster.cache.item_ttl;
+    for (ttl, differing) in [(Some(std::time::Duration::from_secs(1)), 1), (usual, 0)] {
+        cluster.stop(1).await;
+        cluster.cache.item_ttl = ttl;
+        cluster.run(1).await;
+        for node in 0..2 {
+            let count = async || cluster.metric(node, "stator_dax_cluster_differing_peers").await;
+            eventually("the comparison", async || count().await == differing).await;
+        }
+    }
+}

@@ -1,7 +1,8 @@
 //! Confirms that a name still refers to the table whose entries the caches hold.
 //!
 //! Access rules are looked up by name. If a table is recreated, the new table's rules must not grant access to the old table's
-//! entries. So rules apply to a table only if the upstream has returned its id after the rules arrived.
+//! entries. So rules apply to a table only if they name its id. Release 0.5 names none, so the upstream must then
+//! return the id after the rules arrived.
 
 use std::sync::Arc;
 
@@ -11,11 +12,21 @@ use tokio::time::Instant;
 use super::{Slot, Table, Tables};
 
 impl Tables {
-    /// Returns the table that had `name` at `since` or later. Asks the upstream if necessary, and forgets an earlier table of that name.
+    /// Returns the table that had `name` at `since` or later. `ruled` is its id in the rules that arrived then.
+    /// Asks the upstream if necessary, and forgets an earlier table of that name.
     ///
     /// `None`: there is no such table, or the upstream does not answer.
-    pub async fn confirm(self: &Arc<Self>, name: &str, since: Instant) -> Option<Arc<Table>> {
-        self.get(name, Instant::now()).await.ok()?;
+    pub async fn confirm(
+        self: &Arc<Self>,
+        name: &str,
+        since: Instant,
+        ruled: Option<TableId>,
+    ) -> Option<Arc<Table>> {
+        let table = self.get(name, Instant::now()).await.ok()?;
+        if ruled == Some(table.handle.id()) {
+            return Some(table);
+        }
+        drop(table);
         let slot = self.slot(name);
         // Check before locking: a refresh may hold the lock throughout an outage of the upstream, and hits must not wait for it.
         if let Some(table) = slot.confirmed_table(since) {
@@ -46,6 +57,9 @@ impl Slot {
     fn confirmed_table(&self, since: Instant) -> Option<Arc<Table>> {
         let state = self.state.lock();
         let (id, asked) = state.confirmed?;
-        state.current.clone().filter(|table| asked >= since && table.handle.id() == id)
+        state
+            .current
+            .clone()
+            .filter(|table| asked >= since && table.is_current() && table.handle.id() == id)
     }
 }

@@ -144,6 +144,8 @@ impl Api {
             snapshot.is_encrypted = state.is_encrypted();
             for (name, table) in state.tables.iter().filter(|(_, table)| !table.row.is_hidden()) {
                 snapshot.tables.insert(name.to_string(), table.rules().clone());
+                let id = uuid::Uuid::from_u128(table.row.table_id.0);
+                snapshot.table_ids.insert(name.to_string(), id.to_string());
                 if state.check_accessible(table.storage_id()).is_err() {
                     snapshot.closed_tables.insert(name.to_string());
                 }

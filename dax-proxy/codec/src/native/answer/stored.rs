@@ -64,7 +64,8 @@ pub fn page_answer(page: Bytes, consumed: Consumed<'_>, maps: Maps) -> Bytes {
     }
     // The map has at most four entries, so its header is one byte.
     let [NO_ERROR, header, entries @ ..] = page.as_ref() else {
-        unreachable!("only a success is stored");
+        // Another node has sent this page. The client refuses it, too.
+        return page;
     };
     single(usize::from(header & 0x1f), entries.len(), consumed, maps, |writer| writer.raw(entries))
 }

@@ -1,6 +1,7 @@
 //! Parses a read into a [`ReadRequest`], without the key schema and without JSON.
 
 use std::borrow::Cow;
+use std::str::from_utf8;
 use std::sync::Arc;
 
 use stator_model::expression::ProjectionExpression;
@@ -13,8 +14,8 @@ use super::DataRequest;
 use super::body::checked_projection;
 use super::options::Options;
 use crate::read::{
-    BATCH_KEYS_MAX, CapacityMode, Few, Projections, RawKey, ReadRequest, TableItems, TablePage,
-    Target,
+    BATCH_KEYS_MAX, CapacityMode, Few, KeyCodec, KeyTexts, Projections, RawKey, ReadRequest,
+    TableItems, TablePage, Target,
 };
 
 impl DataRequest<'_> {
@@ -101,12 +102,22 @@ impl DataRequest<'_> {
 }
 
 fn raw_key<'b>(reader: &mut Reader<'b>) -> Read<RawKey<'b>> {
-    Ok(RawKey { bytes: reader.bytes()?, decoder: decode_key })
+    Ok(RawKey { bytes: reader.bytes()?, codec: &KeyCodec { decode: decode_key, texts: key_texts } })
 }
 
 fn decode_key(schema: &KeySchema, bytes: &[u8]) -> Option<PrimaryKey> {
     let (partition_key, sort_key) = read_key_values(schema, bytes).ok()?;
     schema.key_of_values(partition_key, sort_key).ok()
+}
+
+/// See [`read_key_values`]. A partition key in several chunks is left to that.
+fn key_texts<'b>(schema: &KeySchema, bytes: &'b [u8]) -> Option<KeyTexts<'b>> {
+    if schema.sort_key.is_none() {
+        return Some((from_utf8(bytes).ok()?, None));
+    }
+    let mut reader = Reader::new(bytes);
+    let Cow::Borrowed(partition) = reader.text().ok()? else { return None };
+    Some((partition, Some(from_utf8(reader.rest()).ok()?)))
 }
 
 fn projection(
