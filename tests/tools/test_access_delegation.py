@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
-from access_support import DENIED, Caller, Json, allow, code, definition, eventually, strings, unique
+from access_support import DENIED, Caller, Json, allow, code, definition, eventually, policy, strings, unique
 from botocore.exceptions import ClientError
 from cli_support import Stator
 from conftest import conformance
@@ -78,6 +78,23 @@ def test_the_key_of_a_cache_administers_nothing(admin: Caller) -> None:
     assert code(own.call("PutItem", named | {"Item": strings(pk="a")})) == DENIED
     with pytest.raises(ClientError, match="AccessDenied"):
         own.client("iam").create_user(UserName="mine")
+
+
+@pytest.mark.parametrize("header", [{}, {HEADER: "self"}])
+def test_the_key_of_a_cache_writes_only_plain_tables_of_its_own(admin: Caller, header: Json) -> None:
+    own, name = holder(CACHE_KEY, admin.url), unique("stator-cache")
+    arn = f"arn:aws:dynamodb:us-east-1:000000000000:table/{name}"
+    for more in (
+        {"ResourcePolicy": policy(allow("dynamodb:GetItem", arn, Principal={"AWS": admin.arn}))},
+        {"Tags": [{"Key": "team", "Value": "shop"}]},
+        {"DeletionProtectionEnabled": True},
+        {"TableName": unique("table")},
+    ):
+        assert code(own.call("CreateTable", definition(name) | more, header)) == DENIED, more
+    assert code(own.call("CreateTable", definition(name), header)) is None
+    written = {"TableName": name, "Item": strings(pk="a")}
+    eventually(lambda: code(own.call("PutItem", written, header)) is None)
+    assert code(own.call("DeleteTable", {"TableName": name}, header)) == DENIED
 
 
 def test_a_cache_with_such_a_key_serves_all_its_callers(site: Site, admin: Caller, cache: str) -> None:

@@ -280,7 +280,7 @@ impl<'a> Gate<'a> {
         if self.call.guard.audit.is_on() {
             self.checks.lock().resources.push(self.authorizer.arn(&permission, rules).into_owned());
         }
-        self.pass(self.authorizer.on_table(&permission, rules))
+        self.pass(self.authorizer.on_table_in_store(&permission, rules))
     }
 
     /// Fails the first try on a table that this catalog lacks, unless an administrator calls.

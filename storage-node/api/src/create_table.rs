@@ -16,6 +16,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         gate.authorize_table_with(operation.action(), &request.settings.table_name, facts)
     };
     let call = authorize(Operation::CreateTable)?;
+    call.requester.check_new_table(&request)?;
     if !request.tags.is_empty() {
         authorize(Operation::TagResource)?;
     }
