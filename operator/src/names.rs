@@ -33,6 +33,9 @@ pub const FENCE_ANNOTATION: &str = "stator.dev/fenced-nodes";
 /// The scheduling gate that keeps the pod of a fenced node from starting.
 pub const FENCE_GATE: &str = "stator.dev/fence";
 
+/// The table in which the caches of a storage cluster keep their attribute lists, unless they have claims (ADR 0097).
+pub const LIST_TABLE: &str = "stator-cache-lists";
+
 /// Lists the `emptyDir` volumes of a pod that the Cluster Autoscaler may discard. Any other one blocks a scale-down.
 pub const DISPOSABLE_VOLUMES_ANNOTATION: &str =
     "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";

@@ -13,7 +13,7 @@ use crate::{
         Reason, StorageCluster,
         lineage::{LineageStatus, Phase},
     },
-    names::StorageNames,
+    names::{LIST_TABLE, StorageNames},
     plan::{
         Health,
         lineage::{
@@ -107,7 +107,7 @@ impl Pass<'_> {
             || (self.observed.has_served && due_restore(cluster).is_none() && {
                 let (region, key) = (&cluster.spec.region, self.keys.operator.access_key());
                 let tables = self.context.clients.tables(&self.endpoint(), region, key);
-                !tables.names().await?.is_empty()
+                tables.names().await?.iter().any(|name| name != LIST_TABLE)
             });
         Ok(if has_served { Phase::Unrecorded } else { Phase::Searching })
     }

@@ -11,7 +11,7 @@ use crate::{
         Backup, Reason, StorageCluster, Table, TableSpec,
         guest::{Guest, GuestStatus},
     },
-    names::StorageNames,
+    names::{LIST_TABLE, StorageNames},
 };
 
 /// The start of the names of the operator's own tables.
@@ -20,7 +20,7 @@ const RESERVED_PREFIX: &str = "stator-";
 /// Why the operator does nothing for a `Table`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Objection {
-    /// The table's name belongs to another namespace. The operator does not even describe the table.
+    /// The table's name belongs to another namespace, or to the caches. The operator does not even describe the table.
     Name(String),
     /// A field would reach beyond the guest's own tables.
     Field(String),
@@ -127,6 +127,9 @@ fn problem(
 /// Why `table` may not be managed in `cluster`, which is its own namespace's or has admitted that namespace.
 pub fn objection(table: &Table, cluster: &StorageCluster) -> Option<Objection> {
     let (spec, namespace) = (&table.spec, table.metadata.namespace.as_deref().unwrap_or_default());
+    if spec.table_name == LIST_TABLE {
+        return Some(Objection::Name("spec.tableName: the name belongs to the caches".to_owned()));
+    }
     let Some(guest) = guest(cluster, namespace) else {
         let owner =
             admitted(cluster).find(|guest| spec.table_name.starts_with(&guest.table_prefix))?;

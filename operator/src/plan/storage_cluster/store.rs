@@ -8,7 +8,7 @@ use crate::crd::{
     backup_store::{ClusterRestore, ClusterRestoreStatus, LostTable, RestoredFromBackup},
     condition::{BACKUPS_DEGRADED, Condition, find},
 };
-use crate::plan::restore::split_history;
+use crate::{names::LIST_TABLE, plan::restore::split_history};
 
 /// Longest list of tables in the status.
 const TABLES_MAX: usize = 100;
@@ -77,10 +77,12 @@ pub fn accepted(
         let table_name = table.table_name.clone();
         Some(RestoredFromBackup { table_name, restore_date_time: time.to_string() })
     });
-    let not_restored = tables.iter().filter_map(|table| {
-        let (table_name, reason) = (table.table_name.clone(), table.problem.clone()?);
-        Some(LostTable { table_name, reason })
-    });
+    // The caches create their table again, so its absence is no loss for which the cluster should wait.
+    let not_restored =
+        tables.iter().filter(|table| table.table_name != LIST_TABLE).filter_map(|table| {
+            let (table_name, reason) = (table.table_name.clone(), table.problem.clone()?);
+            Some(LostTable { table_name, reason })
+        });
     // The storage nodes warn of an archive that ends earlier than the others.
     let from_archives = back.clone().filter(|table| !table.is_from_backup);
     let restored_to = from_archives.filter_map(|table| table.time).max();
@@ -173,12 +175,13 @@ mod tests {
         let why = Some("it had neither recovery nor a backup".to_owned());
         let lost = ReturningTable { problem: why, time: None, ..table("logs", false) };
         let later = ReturningTable { time: Some(Timestamp::MAX), ..table("carts", true) };
-        let tables = [table("orders", false), later, lost];
+        let lists = ReturningTable { table_name: LIST_TABLE.to_owned(), ..lost.clone() };
+        let tables = [table("orders", false), later, lists, lost];
         let done = accepted(&restore("s3://b/one"), &tables, Timestamp::UNIX_EPOCH);
         assert_eq!((done.tables, done.from_backups.len()), (2, 1));
         assert_eq!(done.restored_to.as_deref(), Some("1970-01-01T00:00:00Z"));
         assert_eq!(done.from_backups[0].table_name, "carts");
-        assert_eq!(done.not_restored[0].table_name, "logs");
+        assert_eq!(Vec::from_iter(done.not_restored.iter().map(|it| &it.table_name)), ["logs"]);
         cluster.status =
             Some(StorageClusterStatus { restore: Some(done), ..StorageClusterStatus::default() });
         assert_eq!(due_restore(&cluster), None);
