@@ -170,12 +170,13 @@ daxCluster:
   enabled: true
   spec:
     # The number of cache nodes: one primary and up to ten replicas.
-    replicas: 1
-    # Memory for the caches of each cache node.
-    memory: 256Mi
+    replicas: 3
+    # Memory for the caches of each cache node. Its pod requests a quarter more, and 64 MiB.
+    memory: 128Mi
     itemTTL: 5m
     queryTTL: 5m
     # Whether a Query sees every write through the cache. A miss then costs a strongly consistent read.
     freshQueries: true
-    volume:
-      size: 1Gi
+    # A claim for each cache node, which ties its pod to the volume's machine or zone.
+    # volume:
+    #   size: 1Gi

@@ -94,7 +94,12 @@ pub struct DefaultDaxCluster {
 
 impl Default for DefaultDaxCluster {
     fn default() -> Self {
-        let spec = DaxClusterSpec { fresh_queries: Some(true), ..DaxClusterSpec::default() };
+        let spec = DaxClusterSpec {
+            replicas: 3,
+            memory: "128Mi".to_owned(),
+            fresh_queries: Some(true),
+            ..DaxClusterSpec::default()
+        };
         Self { enabled: true, spec }
     }
 }

@@ -7,6 +7,11 @@
 {{- if and (hasKey ($resources.limits | default dict) "cpu") (not (hasKey ($resources.requests | default dict) "cpu")) }}
 {{- $storageCluster = mergeOverwrite (deepCopy $storageCluster) (dict "resources" (dict "requests" (dict "cpu" "250m"))) }}
 {{- end }}
+{{- /* A volume without a size would get that of a storage node. */}}
+{{- $cache := deepCopy (.Values.daxCluster.spec | default dict) }}
+{{- if kindIs "map" $cache.volume }}
+{{- $_ := set $cache.volume "size" ($cache.volume.size | default "1Gi") }}
+{{- end }}
 # The operator's defaults, for everything that a manifest leaves open.
 apiVersion: v1
 kind: ConfigMap
@@ -39,4 +44,4 @@ data:
     storageCluster: {{ $storageCluster | toJson }}
     daxCluster:
       enabled: {{ .Values.daxCluster.enabled }}
-      spec: {{ .Values.daxCluster.spec | toJson }}
+      spec: {{ $cache | toJson }}

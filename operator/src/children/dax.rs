@@ -1,5 +1,6 @@
 //! The Kubernetes objects of a `DaxCluster`.
 
+mod lists;
 mod pod;
 mod settings;
 mod upstream;
@@ -12,12 +13,15 @@ use super::{
     pod_template::PodTemplate,
 };
 use crate::{
-    crd::DaxCluster,
+    crd::{DaxCluster, storage_cluster::Volume},
     defaults::Defaults,
     names::{DAX_CLUSTER_LABEL, DAX_OPS_PORT, DAX_PEER_PORT, DAX_PORT, DAX_TLS_PORT, DaxNames},
 };
 
-pub use self::upstream::{DaxError, ResolvedUpstream, resolve, storage_cluster_name};
+pub use self::{
+    lists::ListStore,
+    upstream::{DaxError, ResolvedUpstream, resolve, storage_cluster_name},
+};
 
 /// The `app.kubernetes.io/component` of cache nodes.
 const COMPONENT: &str = "dax-proxy";
@@ -43,6 +47,7 @@ pub fn tls_secret(cluster: &DaxCluster) -> String {
 pub fn children(
     cluster: &DaxCluster,
     upstream: &ResolvedUpstream,
+    lists: &ListStore,
     defaults: &Defaults,
 ) -> Result<Vec<Child>, DaxError> {
     let builder = Builder::new(cluster);
@@ -51,7 +56,8 @@ pub fn children(
     children.extend(builder.election());
     children.push(builder.network_policy(&upstream.guests).wanted_if(defaults.network_policies));
     let replicas = if upstream.is_hibernating { 0 } else { cluster.spec.replicas };
-    children.push(builder.stateful_set(replicas, pod::pod(cluster, upstream, defaults)?, defaults));
+    let pod = pod::pod(cluster, upstream, lists, defaults)?;
+    children.push(builder.stateful_set(replicas, pod, lists, defaults));
     // Last, because the cache does not need it: a ClusterRole of 0.1 does not allow it.
     let settings = settings::of_sidecars(cluster, upstream)?;
     children.push(builder.child(CONFIG_MAP, builder.names.sidecar_settings(), settings));
@@ -196,7 +202,13 @@ impl<'a> Builder<'a> {
         )
     }
 
-    fn stateful_set(&self, replicas: i32, pod: Value, defaults: &Defaults) -> Child {
+    fn stateful_set(
+        &self,
+        replicas: i32,
+        pod: Value,
+        lists: &ListStore,
+        defaults: &Defaults,
+    ) -> Child {
         let spec = &self.cluster.spec;
         let template = PodTemplate {
             defaults: &defaults.pods,
@@ -204,35 +216,38 @@ impl<'a> Builder<'a> {
             annotations: &spec.pod_annotations,
             priority_class_name: spec.priority_class_name.as_deref(),
             env: &spec.env,
-            disposable_volumes: Some("tmp"),
+            disposable_volumes: Some(if *lists == ListStore::Table { "tmp,data" } else { "tmp" }),
         };
         let selector = self.selector();
+        let mut set = json!({
+            "serviceName": self.names.nodes(),
+            "replicas": replicas,
+            "podManagementPolicy": "Parallel",
+            "updateStrategy": {"type": "RollingUpdate"},
+            "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
+            "selector": {"matchLabels": selector},
+            "template": template.build(self.labels(), pod),
+        });
+        if let ListStore::Claims(volume) = lists {
+            extend(&mut set, json!({"volumeClaimTemplates": [self.claim_template(volume)]}));
+        }
+        self.child(STATEFUL_SET, self.names.stateful_set(), json!({"spec": set}))
+    }
+
+    fn claim_template(&self, volume: &Volume) -> Value {
         let mut claim = json!({
             "accessModes": ["ReadWriteOnce"],
-            "resources": {"requests": {"storage": spec.volume.size}},
+            "resources": {"requests": {"storage": volume.size}},
         });
-        if let Some(class) = &spec.volume.storage_class_name {
+        if let Some(class) = &volume.storage_class_name {
             extend(&mut claim, json!({"storageClassName": class}));
         }
-        self.child(
-            STATEFUL_SET,
-            self.names.stateful_set(),
-            json!({"spec": {
-                "serviceName": self.names.nodes(),
-                "replicas": replicas,
-                "podManagementPolicy": "Parallel",
-                "updateStrategy": {"type": "RollingUpdate"},
-                "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"},
-                "selector": {"matchLabels": selector},
-                "template": template.build(self.labels(), pod),
-                "volumeClaimTemplates": [{
-                    "apiVersion": "v1",
-                    "kind": "PersistentVolumeClaim",
-                    "metadata": {"name": "data", "labels": selector},
-                    "spec": claim,
-                }],
-            }}),
-        )
+        json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": {"name": "data", "labels": self.selector()},
+            "spec": claim,
+        })
     }
 }
 

@@ -3,9 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use k8s_openapi::api::{apps::v1::StatefulSet, coordination::v1::Lease, core::v1::Secret};
+use k8s_openapi::api::{
+    apps::v1::StatefulSet,
+    coordination::v1::Lease,
+    core::v1::{PersistentVolumeClaim, Secret},
+};
 use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Context, ReconcileError, is_paused, live_cluster, readable,
@@ -15,7 +19,7 @@ use super::{
 use crate::{
     children::{
         Child,
-        dax::{self, DaxError},
+        dax::{self, DaxError, ListStore},
         owner,
         secrets::member,
         security::certificate,
@@ -194,8 +198,13 @@ async fn prepare(
         // Writes through the cache must not go to somebody else's Service.
         kubernetes.check_name(&storage::client_service(storage, &context.defaults)).await?;
     }
-    let children = dax::resolve(cluster, storage)
-        .and_then(|upstream| dax::children(cluster, &upstream, &context.defaults));
+    let sets = kubernetes.namespaced::<StatefulSet>(&names.namespace);
+    let set = sets.get_opt(&names.stateful_set()).await?;
+    let has_claims = set.is_none() && has_claims(names, context).await?;
+    let children = dax::resolve(cluster, storage).and_then(|upstream| {
+        let lists = ListStore::choose(cluster, set.as_ref(), has_claims)?;
+        dax::children(cluster, &upstream, &lists, &context.defaults)
+    });
     let children = match children {
         Ok(children) => children,
         Err(error) => return Ok(Err(unresolved(&error))),
@@ -205,7 +214,7 @@ async fn prepare(
         return Ok(Err(Health::Recoverable { available: false, reason, message }));
     }
     secrets::dax_peer_certificates(names, context).await?;
-    if is_upgrade(cluster, &children, context).await?
+    if set.is_some_and(|set| is_upgrade(cluster, &children, &json!(set)))
         && let Some(waiting) =
             context.upgrades.wait(DaxCluster::KIND, &cluster.metadata, context.now())
     {
@@ -214,25 +223,27 @@ async fn prepare(
     Ok(Ok(children))
 }
 
-/// Whether writing `children` would restart the pods of a healthy cache whose spec has not changed.
-async fn is_upgrade(
-    cluster: &DaxCluster,
-    children: &[Child],
-    context: &Context,
-) -> Result<bool, ReconcileError> {
+/// Whether the cache has claims that are not being deleted.
+async fn has_claims(names: &DaxNames, context: &Context) -> Result<bool, ReconcileError> {
+    let selector = format!("{DAX_CLUSTER_LABEL}={}", names.cluster);
+    let claims: Vec<PersistentVolumeClaim> =
+        context.kubernetes.list(&names.namespace, Some(&selector)).await?;
+    Ok(claims.iter().any(|claim| claim.metadata.deletion_timestamp.is_none()))
+}
+
+/// Whether writing `children` over the `live` StatefulSet would restart the pods of a healthy cache whose spec has not changed.
+fn is_upgrade(cluster: &DaxCluster, children: &[Child], live: &Value) -> bool {
     let ready = cluster.status.as_ref().and_then(|status| find(&status.conditions, READY));
     let is_settled = ready.is_some_and(|ready| {
         ready.observed_generation == cluster.metadata.generation
             && (ready.is_true() || ready.has_reason(Reason::WaitingForUpgrade))
     });
     let Some(set) = children.iter().find(|child| is_settled && child.kind == "StatefulSet") else {
-        return Ok(false);
+        return false;
     };
-    Ok(context.kubernetes.read(set).await?.is_some_and(|live| {
-        let is_same = |pointer| live.pointer(pointer) == set.body.pointer(pointer);
-        // Hibernation changes the number of pods, and does not wait.
-        is_same("/spec/replicas") && !is_same("/metadata/annotations/stator.dev~1applied-hash")
-    }))
+    let is_same = |pointer| live.pointer(pointer) == set.body.pointer(pointer);
+    // Hibernation changes the number of pods, and does not wait.
+    is_same("/spec/replicas") && !is_same("/metadata/annotations/stator.dev~1applied-hash")
 }
 
 /// Returns what is missing. A pod whose Secret is missing does not start, and only the pod's own status would say so.
@@ -295,7 +306,7 @@ async fn silent_pods(pods: &[AddressedPod], context: &Context) -> Vec<(String, S
     join_all(Vec::from_iter(probes)).await.into_iter().flatten().collect()
 }
 
-/// A storage cluster may still be created; a value that cannot be read needs a change of the spec.
+/// A storage cluster may still be created; the other errors need a change by the user.
 fn unresolved(error: &DaxError) -> Health {
     let message = error.to_string();
     match error {
@@ -304,7 +315,7 @@ fn unresolved(error: &DaxError) -> Health {
             reason: Reason::StorageClusterNotFound,
             message,
         },
-        DaxError::BadValue { .. } => {
+        DaxError::BadValue { .. } | DaxError::NeedsClaims(_) => {
             Health::Terminal { available: false, reason: Reason::InvalidSpec, message }
         }
     }

@@ -37,6 +37,8 @@ use super::storage_cluster::{ClientService, PodSecurityContext, Volume, pod_labe
         .message("metadata.name: at most 40 characters, so that the names of pods and volumes fit"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it"),
+    validation = Rule::new("!has(self.spec.volume) || has(oldSelf.spec.volume)")
+        .message("spec.volume cannot be added: claim templates are immutable"),
     validation = Rule::new("!self.spec.coherent || self.spec.fillConsistency == 'strong'")
         .message("spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the stream has reported as changed")
 )]
@@ -89,10 +91,11 @@ pub struct DaxClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("!has(self.destination) || self.destination == 'stdout'").message("destination: a cache has no store"))]
     pub audit: Option<Audit>,
-    /// The small volume of each cache node. Cannot be changed.
-    #[serde(default = "default_volume")]
+    /// A claim for each cache node, for the attribute lists of DAX clients. Cannot be added or changed. Absent: a new cache keeps the
+    /// lists in its storage cluster, and has no claims. With `upstream.endpoint` or `image`, it has claims of 1Gi.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self == oldSelf").message("volume cannot be changed: claim templates are immutable"))]
-    pub volume: Volume,
+    pub volume: Option<Volume>,
     /// Image of the cache nodes. Absent: the image of the operator's version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
@@ -184,10 +187,6 @@ fn default_fill_consistency() -> String {
     "strong".to_owned()
 }
 
-fn default_volume() -> Volume {
-    Volume { size: "1Gi".to_owned(), storage_class_name: None }
-}
-
 fn replicas(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({"type": "integer", "format": "int32"})
 }
@@ -210,7 +209,7 @@ impl Default for DaxClusterSpec {
             tls: ClientTls::default(),
             service: None,
             audit: None,
-            volume: default_volume(),
+            volume: None,
             image: None,
             image_pull_policy: None,
             resources: Map::new(),

@@ -66,10 +66,10 @@ async fn a_deleted_cache_pod_is_a_trouble_only_if_it_stays_away() {
     let world = World::new();
     world.bring_up().await;
     // The StatefulSet counts a pod that stops as ready, and not as updated.
-    world.cache_set(json!({"updatedReplicas": 0, "currentRevision": "1", "updateRevision": "1"}));
+    world.cache_set(json!({"updatedReplicas": 2, "currentRevision": "1", "updateRevision": "1"}));
     world.pass().await;
     world.check(DAX, "NodeNotReady", false);
-    assert_eq!(world.ready(DAX).1, "0 of 1 cache nodes are ready");
+    assert_eq!(world.ready(DAX).1, "2 of 3 cache nodes are ready");
     assert_eq!(world.api.warnings(), NO_WARNINGS);
     world.a_minute_passes();
     world.pass().await;
@@ -79,6 +79,7 @@ async fn a_deleted_cache_pod_is_a_trouble_only_if_it_stays_away() {
 #[tokio::test]
 async fn a_cache_whose_pods_are_ready_and_cut_off_is_not_available() {
     let world = World::new();
+    world.apply(DAX, "DaxCluster", json!({}));
     world.bring_up().await;
     world.api.change(&format!("{PODS}default-dax-0"), json!({"status": {"podIP": "fd00::7"}}));
     world.api.take_writes();

@@ -9,6 +9,7 @@ mod access;
 mod adoption;
 mod autoscaling;
 mod backups;
+mod cache_claims;
 mod certificates;
 mod clusters;
 mod degraded;

@@ -82,9 +82,9 @@ async fn read_leases_and_throttling_reach_the_nodes() {
 async fn neither_a_temporary_volume_nor_a_broken_cache_blocks_a_scale_down() {
     let world = World::new();
     world.bring_up().await;
-    for set in [RACK_A, CACHE] {
+    for (set, volumes) in [(RACK_A, "tmp"), (CACHE, "tmp,data")] {
         let annotations = &template(&world, set)["metadata"]["annotations"];
-        assert_eq!(annotations[DISPOSABLE_VOLUMES_ANNOTATION], "tmp");
+        assert_eq!(annotations[DISPOSABLE_VOLUMES_ANNOTATION], volumes);
     }
     let budget = world.api.get("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/default-dax");
     assert_eq!(budget.unwrap()["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow");
@@ -316,7 +316,7 @@ async fn with_default_limits_every_container_has_limits_that_cover_its_requests(
     world.api.change(STORAGE, json!({"spec": {"resources": resources}}));
     world.pass().await;
     assert_eq!(limits(&world, RACK_A), json!({"cpu": "5", "memory": "6144Mi"}));
-    assert_eq!(limits(&world, CACHE), json!({"cpu": "2", "memory": "768Mi"}));
+    assert_eq!(limits(&world, CACHE), json!({"cpu": "2", "memory": "448Mi"}));
     let answer = review(&world, "shop", json!({"stator.dev/dax-sidecar": "default"})).await;
     let patch =
         String::from_utf8(serde_json::from_value(answer["patch"].clone()).unwrap()).unwrap();

@@ -669,9 +669,9 @@ spec:
                 - message: endpoint also needs region, credentialsSecretName and callersSecretName
                   rule: '!has(self.endpoint) || (has(self.region) && has(self.credentialsSecretName) && has(self.callersSecretName))'
               volume:
-                default:
-                  size: 1Gi
-                description: The small volume of each cache node. Cannot be changed.
+                description: |-
+                  A claim for each cache node, for the attribute lists of DAX clients. Cannot be added or changed. Absent: a new cache keeps the
+                  lists in its storage cluster, and has no claims. With `upstream.endpoint` or `image`, it has claims of 1Gi.
                 properties:
                   size:
                     default: 10Gi
@@ -784,6 +784,8 @@ spec:
           rule: self.metadata.name.size() <= 40
         - message: 'metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - message: 'spec.volume cannot be added: claim templates are immutable'
+          rule: '!has(self.spec.volume) || has(oldSelf.spec.volume)'
         - message: 'spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the stream has reported as changed'
           rule: '!self.spec.coherent || self.spec.fillConsistency == ''strong'''
     served: true

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    DaxError, ResolvedUpstream, image,
+    DaxError, ListStore, ResolvedUpstream, image,
     settings::{bytes, millis},
     tls_secret,
 };
@@ -16,13 +16,14 @@ use crate::{
     defaults::Defaults,
     names::{
         CACHE_CONTAINER, DAX_CLUSTER_LABEL, DAX_OPS_PORT, DAX_PEER_PORT, DAX_PORT, DAX_TLS_PORT,
-        DaxNames,
+        DaxNames, LIST_TABLE,
     },
 };
 
 pub(super) fn pod(
     cluster: &DaxCluster,
     upstream: &ResolvedUpstream,
+    lists: &ListStore,
     defaults: &Defaults,
 ) -> Result<Value, DaxError> {
     let spec = &cluster.spec;
@@ -36,7 +37,7 @@ pub(super) fn pod(
         "securityContext": pod_security_context(defaults, spec.pod_security_context.as_ref()),
         // 10 s until clients no longer use the pod, 20 s for their last requests, and some to spare.
         "terminationGracePeriodSeconds": 45,
-        "containers": [container(cluster, upstream, defaults)?],
+        "containers": [container(cluster, upstream, lists, defaults)?],
         "volumes": [
             {"name": "callers", "secret": {"secretName": upstream.callers_secret, "defaultMode": 0o440}},
             {"name": "tls", "secret": {"secretName": tls_secret(cluster), "defaultMode": 0o440}},
@@ -44,6 +45,9 @@ pub(super) fn pod(
             {"name": "tmp", "emptyDir": {}},
         ],
     });
+    if let (ListStore::Table, Some(Value::Array(volumes))) = (lists, pod.get_mut("volumes")) {
+        volumes.push(json!({"name": "data", "emptyDir": {}}));
+    }
     if !defaults.image_pull_secrets.is_empty() {
         extend(&mut pod, json!({"imagePullSecrets": defaults.image_pull_secrets}));
     }
@@ -69,6 +73,7 @@ pub(super) fn pod(
 fn container(
     cluster: &DaxCluster,
     upstream: &ResolvedUpstream,
+    lists: &ListStore,
     defaults: &Defaults,
 ) -> Result<Value, DaxError> {
     let spec = &cluster.spec;
@@ -82,7 +87,7 @@ fn container(
         "imagePullPolicy": defaults.pull_policy(image, spec.image_pull_policy.as_deref()),
         "command": ["/usr/local/bin/dax-proxy", "serve"],
         "args": arguments(cluster, upstream, defaults, memory_bytes)?,
-        "env": environment(cluster, upstream),
+        "env": environment(cluster, upstream, lists),
         "ports": [
             port("dax", DAX_PORT),
             port("dax-tls", DAX_TLS_PORT),
@@ -142,7 +147,7 @@ fn arguments(
     Ok(arguments)
 }
 
-fn environment(cluster: &DaxCluster, upstream: &ResolvedUpstream) -> Vec<Value> {
+fn environment(cluster: &DaxCluster, upstream: &ResolvedUpstream, lists: &ListStore) -> Vec<Value> {
     let field = |name: &str, path: &str| json!({"name": name, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}});
     let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": upstream.key_secret, "key": name}}});
     let mut environment = vec![
@@ -157,6 +162,10 @@ fn environment(cluster: &DaxCluster, upstream: &ResolvedUpstream) -> Vec<Value> 
     // Not a flag, because an image of release 0.4 would not start with it.
     if cluster.spec.fresh_queries == Some(true) {
         environment.push(json!({"name": "STATOR_FRESH_QUERIES", "value": "true"}));
+    }
+    // Not a flag, because an image of release 0.5 would not start with it.
+    if *lists == ListStore::Table {
+        environment.push(json!({"name": "STATOR_LIST_TABLE", "value": LIST_TABLE}));
     }
     if let Some(wording) = &upstream.wording {
         environment.push(json!({"name": "STATOR_WORDING", "value": wording}));

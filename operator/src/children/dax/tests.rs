@@ -20,8 +20,11 @@ pub(crate) fn storage(name: &str) -> StorageCluster {
 #[test]
 fn every_field_is_one_that_kubernetes_knows() {
     let upstream = resolve(&dax("default"), Some(&storage("default"))).unwrap();
-    for child in children(&dax("default"), &upstream, &Defaults::default()).unwrap() {
-        check_fields(&child);
+    let volume = Volume { size: "1Gi".to_owned(), storage_class_name: Some("fast".to_owned()) };
+    for lists in [ListStore::Table, ListStore::Claims(volume)] {
+        for child in children(&dax("default"), &upstream, &lists, &Defaults::default()).unwrap() {
+            check_fields(&child);
+        }
     }
 }
 
@@ -36,7 +39,8 @@ fn without_an_upstream_it_is_the_storage_cluster_of_the_same_name() {
 #[test]
 fn clients_of_other_namespaces_are_let_in_by_a_policy_of_their_own() {
     let upstream = resolve(&dax("default"), Some(&storage("default"))).unwrap();
-    let children = children(&dax("default"), &upstream, &Defaults::default()).unwrap();
+    let children =
+        children(&dax("default"), &upstream, &ListStore::Table, &Defaults::default()).unwrap();
     let policy = children.iter().find(|child| child.kind == "NetworkPolicy");
     let open_to_all = |rule: &&Value| rule["from"].is_null();
     let ingress = policy.unwrap().body["spec"]["ingress"].as_array().unwrap();
@@ -56,7 +60,7 @@ fn any_endpoint_can_be_the_upstream() {
         storage_cluster: None,
     });
     let upstream = resolve(&dax, None).unwrap();
-    let children = children(&dax, &upstream, &Defaults::default()).unwrap();
+    let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
     let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
     let container = &set.body["spec"]["template"]["spec"]["containers"][0];
     assert!(container["args"].as_array().unwrap().contains(&json!("--region=eu-west-1")));
@@ -69,7 +73,7 @@ fn queries_are_fresh_in_a_new_default_cluster_and_not_in_an_existing_one() {
         let mut dax = dax("default");
         dax.spec = spec;
         let upstream = resolve(&dax, Some(&storage("default"))).unwrap();
-        let children = children(&dax, &upstream, &Defaults::default()).unwrap();
+        let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
         let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
         let variables = set.body["spec"]["template"]["spec"]["containers"][0]["env"].as_array();
         variables.unwrap().contains(&json!({"name": "STATOR_FRESH_QUERIES", "value": "true"}))
@@ -84,7 +88,7 @@ fn the_coherent_mode_is_a_flag() {
         let mut dax = dax("default");
         dax.spec.coherent = coherent;
         let upstream = resolve(&dax, Some(&storage("default"))).unwrap();
-        let children = children(&dax, &upstream, &Defaults::default()).unwrap();
+        let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
         let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
         let container = &set.body["spec"]["template"]["spec"]["containers"][0];
         let args = container["args"].as_array().unwrap();
@@ -98,7 +102,8 @@ fn the_cache_speaks_as_its_storage_cluster_does() {
     for wording in [None, Some("classic")] {
         storage.spec.wording = wording.map(str::to_owned);
         let upstream = resolve(&dax("default"), Some(&storage)).unwrap();
-        let children = children(&dax("default"), &upstream, &Defaults::default()).unwrap();
+        let children =
+            children(&dax("default"), &upstream, &ListStore::Table, &Defaults::default()).unwrap();
         let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
         let container = &set.body["spec"]["template"]["spec"]["containers"][0];
         let env = container["env"].as_array().unwrap();
@@ -110,7 +115,8 @@ fn the_cache_speaks_as_its_storage_cluster_does() {
 #[test]
 fn the_cache_gets_its_memory_in_bytes() {
     let upstream = resolve(&dax("default"), Some(&storage("default"))).unwrap();
-    let children = children(&dax("default"), &upstream, &Defaults::default()).unwrap();
+    let children =
+        children(&dax("default"), &upstream, &ListStore::Table, &Defaults::default()).unwrap();
     let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
     let container = &set.body["spec"]["template"]["spec"]["containers"][0];
     assert!(container["args"].as_array().unwrap().contains(&json!("--cache-size-bytes=268435456")));

@@ -38,6 +38,11 @@ pub enum DaxError {
     /// The `StorageCluster` of this name, which the cache is to serve, does not exist.
     #[error("StorageCluster {0} does not exist")]
     NoStorageCluster(String),
+    /// The StatefulSet of this name has no claims, and the upstream has no table for the attribute lists.
+    #[error(
+        "spec.upstream.endpoint needs claims, which StatefulSet {0} cannot get; delete the StatefulSet, and then restart the DAX clients"
+    )]
+    NeedsClaims(String),
     /// The CRD's schema should have refused this value.
     #[error("spec.{field}: {value:?} cannot be read")]
     BadValue {

@@ -127,7 +127,8 @@ fn a_sidecar_has_the_wording_and_the_times_to_live_of_its_cluster() {
     cluster.spec.query_ttl = "0s".to_owned();
     storage.spec.wording = Some("classic".to_owned());
     let upstream = dax::resolve(&cluster, Some(&storage)).unwrap();
-    let children = dax::children(&cluster, &upstream, &Defaults::default()).unwrap();
+    let children =
+        dax::children(&cluster, &upstream, &dax::ListStore::Table, &Defaults::default()).unwrap();
 
     let spec = patched(&pod(json!({SIDECAR_ANNOTATION: "big"}), plain())).spec.unwrap();
     let sidecar = &spec.init_containers.as_ref().unwrap()[0];

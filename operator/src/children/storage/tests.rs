@@ -204,7 +204,8 @@ fn the_console_is_reached_and_reaches_the_cache() {
 
     let cache = dax::tests::dax("blue");
     let upstream = dax::resolve(&cache, Some(&cluster)).unwrap();
-    let children = dax::children(&cache, &upstream, &Defaults::default()).unwrap();
+    let children =
+        dax::children(&cache, &upstream, &dax::ListStore::Table, &Defaults::default()).unwrap();
     assert_eq!(find(&children, "Service", "blue-dax-nodes").body["spec"]["clusterIP"], "None");
     let rules = &find(&children, "NetworkPolicy", "blue-dax").body["spec"]["ingress"];
     let from_anywhere = json!({"ports": [{"port": 9091, "protocol": "TCP"}]});

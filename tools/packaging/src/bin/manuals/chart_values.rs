@@ -1,6 +1,6 @@
 //! The page of all values of the Helm chart.
 //!
-//! `values.schema.json` says which values exist, and `values.yaml` has their defaults.
+//! `values.schema.json` says which values exist, and `values.yaml` has their defaults. The schema has those that a template adds.
 //! A value's description is its comment in `values.yaml`, or else its description in the schema, or else that of the field of
 //! the custom resource which it sets.
 
@@ -37,7 +37,8 @@ pub(crate) fn page(chart: &Path, resources: &[Resource]) -> Result<String> {
         let is_group = fields.iter().any(|other| other.path.starts_with(&format!("{path}.")));
         ensure!(is_group || description.is_some(), "describe {path} by a comment in values.yaml");
         let Some(description) = description else { continue };
-        let default = default(path, &defaults).or_else(|| in_resource?.default.as_ref());
+        let default = default(path, &defaults).or(field.default.as_ref());
+        let default = default.or_else(|| in_resource?.default.as_ref());
         let default = default.filter(|_| !is_group).map(schema::literal).unwrap_or_default();
         rows.push([code(path), type_name.clone(), default, description.clone()]);
     }
