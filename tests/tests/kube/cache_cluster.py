@@ -2,6 +2,7 @@
 
 Each key has one writer, whose values count up. A reader notes what was acknowledged before it asks; an older answer ends
 the process with 1. A line on standard input begins a new phase; the answer is a line: errors, reads and writes of the last.
+The argument is the number of attempts that boto3 makes for a call.
 """
 
 import os
@@ -43,7 +44,7 @@ def failed(who, error):
 
 def boto():
     # A Service drops a pod before it stops. A port-forward fails first, and then refuses connections while kubectl restarts.
-    attempts = 14 if is_forwarded else 8
+    attempts = 14 if is_forwarded else int(sys.argv[1])
     config = Config(retries={"mode": "standard", "total_max_attempts": attempts}, connect_timeout=3, read_timeout=20)
     return boto3.client("dynamodb", config=config)
 

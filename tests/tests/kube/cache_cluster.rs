@@ -1,9 +1,12 @@
-//! A cache cluster is scaled, its primary is killed, and its nodes are restarted one by one. Meanwhile stock clients check
-//! that no read is older than what was acknowledged before it (invariant 6).
+//! A cache cluster is scaled, its primary is killed, its nodes are restarted, and their machines are drained. Meanwhile stock
+//! clients check that no read is older than what was acknowledged before it (invariant 6).
 
-use std::io::{BufRead as _, BufReader};
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
+
+use stator_tests::kind::WORKERS;
 
 use super::clients;
 use super::endpoints::{self, Endpoint};
@@ -15,29 +18,57 @@ use super::undo::Undo;
 /// How long pods may take to start or end.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// The process with the clients.
-struct Load {
+const CACHE_PODS: &str = "--selector=stator.dev/dax-cluster=default";
+
+/// A Python program with clients, which follows the test line by line.
+struct Script {
     child: Child,
     lines: BufReader<ChildStdout>,
 }
 
-impl Load {
-    fn start(endpoint: &Endpoint) -> Self {
-        let script = concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/cache_cluster.py");
+/// The process with the clients of `cache_cluster.py`.
+pub(crate) struct Load(Script);
+
+impl Script {
+    fn start(name: &str, arguments: &[&str], endpoint: &Endpoint) -> Self {
         let mut command = clients::client(clients::python(), endpoint);
-        let mut child =
-            command.arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        command
+            .arg(format!("{}/tests/tests/kube/{name}", env!("STATOR_WORKSPACE")))
+            .args(arguments);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap());
         Self { child, lines }
     }
 
-    /// Tells the clients what happens next. They answer with their counts since the last time: `ERRORS READS WRITES`.
-    fn phase(&mut self, name: &str) -> (u64, u64, u64) {
-        use std::io::Write as _;
-        let stdin = self.child.stdin.as_mut().unwrap();
-        writeln!(stdin, "{name}").unwrap();
+    fn write_line(&mut self, line: &str) {
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
+    }
+
+    fn read_line(&mut self) -> String {
         let mut line = String::new();
         self.lines.read_line(&mut line).unwrap();
+        line
+    }
+
+    fn succeeds(mut self) -> bool {
+        self.child.wait().unwrap().success()
+    }
+}
+
+impl Load {
+    pub(crate) fn start(endpoint: &Endpoint) -> Self {
+        Self(Script::start("cache_cluster.py", &["8"], endpoint))
+    }
+
+    /// boto3 makes one attempt for each call, unless it goes through a port-forward.
+    fn without_retries(endpoint: &Endpoint) -> Self {
+        Self(Script::start("cache_cluster.py", &["1"], endpoint))
+    }
+
+    /// Tells the clients what happens next. They answer with their counts since the last time: `ERRORS READS WRITES`.
+    fn phase(&mut self, name: &str) -> (u64, u64, u64) {
+        self.0.write_line(name);
+        let line = self.0.read_line();
         eprintln!("before {name}: {line}");
         let numbers: Vec<u64> = line
             .split_whitespace()
@@ -47,7 +78,7 @@ impl Load {
     }
 
     /// Waits until the clients have read and written something, and checks that they met no error.
-    fn undisturbed(&mut self, next: &str) {
+    pub(crate) fn undisturbed(&mut self, next: &str) {
         let (mut reads, mut writes) = (0, 0);
         wait_for("reads and writes", LIMIT, || {
             let (errors, read, written) = self.phase(next);
@@ -67,10 +98,9 @@ impl Load {
         });
     }
 
-    fn end(mut self) {
+    pub(crate) fn end(mut self) {
         self.phase("end");
-        let ended = self.child.wait().unwrap();
-        assert!(ended.success(), "an old value was read: see above");
+        assert!(self.0.succeeds(), "an old value was read: see above");
     }
 }
 
@@ -78,6 +108,11 @@ fn scale(replicas: u64) {
     let patch = format!("{{\"spec\": {{\"replicas\": {replicas}}}}}");
     run(&mut kubectl(&["patch", "daxcluster", "default", "--type=merge", "--patch", &patch]));
     settled(replicas);
+}
+
+/// Whether the StatefulSet of this cache has a claim template.
+pub(crate) fn has_claims(cache: &str) -> bool {
+    get(&["statefulset", &format!("{cache}-dax")])["spec"]["volumeClaimTemplates"][0].is_object()
 }
 
 fn settled(replicas: u64) {
@@ -98,7 +133,7 @@ fn ready_container(pod: &str) -> Option<String> {
     status["containerID"].as_str().filter(|_| status["ready"] == true).map(ToOwned::to_owned)
 }
 
-fn primary() -> Option<String> {
+pub(crate) fn primary() -> Option<String> {
     let cluster = get(&["daxcluster", "default"]);
     cluster["status"]["primary"].as_str().map(ToOwned::to_owned)
 }
@@ -111,9 +146,6 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     let endpoint = endpoints::service("dax", 8111);
     wait_for("a primary", LIMIT, primary);
     let mut load = Load::start(&endpoint);
-    load.undisturbed("scaling to three");
-    let growth = Undo::new(|| scale(1));
-    scale(3);
     load.undisturbed("killing the primary");
 
     let killed = primary().unwrap();
@@ -140,13 +172,67 @@ fn a_cache_cluster_scales_promotes_and_restarts_under_load() {
     settled(3);
     // Requests to the killed node are lost. Then the clients go on.
     load.recovered("scaling to two");
+    let shrinkage = Undo::new(|| scale(3));
     scale(2);
     load.undisturbed("restarting");
     run(&mut kubectl(&["rollout", "restart", "statefulset", "default-dax"]));
     settled(2);
     load.undisturbed("scaling to one");
-    drop(growth);
+    scale(1);
+    load.undisturbed("scaling to three");
+    drop(shrinkage);
     load.undisturbed("end of it");
     load.end();
     healthy();
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn a_dax_client_keeps_its_attribute_lists_when_all_cache_pods_are_deleted() {
+    let _turn = turn();
+    assert!(!has_claims("default"));
+    let endpoint = endpoints::service("dax", 8111);
+    let mut client = Script::start("cache_lists.py", &[], &endpoint);
+    assert_eq!(client.read_line(), "written\n");
+    let before = cache_pods("metadata.uid");
+    run(&mut kubectl(&["delete", "pods", CACHE_PODS, "--now", "--wait=false"]));
+    wait_for("three new cache nodes", LIMIT, || {
+        let pods = cache_pods("metadata.uid");
+        let is_ready = |ordinal| ready_container(&format!("default-dax-{ordinal}")).is_some();
+        (pods.len() == 3 && pods.is_disjoint(&before) && (0..3).all(is_ready)).then_some(())
+    });
+    client.write_line("deleted");
+    assert!(client.succeeds(), "the client cannot write: see above");
+    healthy();
+}
+
+/// The values of one field of the cache's pods.
+fn cache_pods(field: &str) -> BTreeSet<String> {
+    let output = format!("--output=jsonpath={{.items[*].{field}}}");
+    let values = run(&mut kubectl(&["get", "pods", CACHE_PODS, &output]));
+    values.split_whitespace().map(str::to_owned).collect()
+}
+
+/// With one cache node on a local volume, every call failed until its machine was uncordoned.
+#[test]
+#[ignore = "cargo xtask test --long"]
+fn a_drain_of_each_machine_fails_no_call_through_the_default_cache() {
+    let _turn = turn();
+    // The tests' object store would lose its files.
+    let ours = "--pod-selector=app.kubernetes.io/component in (dax-proxy,storage-node,operator)";
+    let endpoint = endpoints::service("dax", 8111);
+    let mut load = Load::without_retries(&endpoint);
+    load.undisturbed("the first drain");
+    for machine in WORKERS {
+        let cordon = Undo::new(|| drop(run(&mut kubectl(&["uncordon", machine]))));
+        run(&mut kubectl(&["drain", machine, ours, "--delete-emptydir-data", "--timeout=180s"]));
+        settled(3);
+        let machines = cache_pods("spec.nodeName");
+        assert!(machines.len() == 2 && !machines.contains(machine), "{machines:?}");
+        load.undisturbed(&format!("the return of {machine}"));
+        drop(cordon);
+        healthy();
+        load.undisturbed(&format!("what follows {machine}"));
+    }
+    load.end();
 }

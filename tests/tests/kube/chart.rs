@@ -133,6 +133,16 @@ fn an_account_is_text_also_where_yaml_reads_a_number() {
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
+fn the_default_cache_has_a_volume_only_if_the_values_name_one() {
+    let volume = |settings| defaults(settings)["daxCluster"]["spec"]["volume"].clone();
+    assert_eq!(volume(&[]), Value::Null);
+    assert_eq!(volume(&[r#"daxCluster.spec.volume.size="2Gi""#]), json!({"size": "2Gi"}));
+    let fast = volume(&[r#"daxCluster.spec.volume.storageClassName="fast""#]);
+    assert_eq!(fast, json!({"size": "1Gi", "storageClassName": "fast"}));
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
 fn the_operator_runs_as_the_values_say() {
     let objects = rendered(&[
         "enabled=true",

@@ -7,6 +7,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use stator_tests::images;
 
+use super::cache_cluster::primary;
 use super::clients::python;
 use super::conditions::{reason, without_alarm};
 use super::kubectl::{NAMESPACE, apply, get, is_settled, kubectl, run, wait_condition, wait_for};
@@ -60,6 +61,7 @@ fn the_readme_works_as_written_on_one_node() {
             let answer: Value = serde_json::from_str(&run(&mut kubectl(&["logs", &name]))).unwrap();
             assert_eq!(answer["Item"]["id"]["S"], "o-1", "{answer}");
             assert_eq!(answer["ConsumedCapacity"]["CapacityUnits"], 0.0, "no cache hit: {answer}");
+            kill_the_primary(&commands);
         } else {
             await_ready(&name);
         }
@@ -76,6 +78,18 @@ fn the_readme_works_as_written_on_one_node() {
 
     a_cluster_that_waits_for_machines_can_be_corrected();
     uninstall();
+}
+
+fn kill_the_primary(commands: &str) {
+    assert_eq!(get(&["daxcluster/default"])["status"]["readyReplicas"], 3);
+    let killed = wait_for("a primary", LIMIT, primary);
+    let kill = commands.lines().find(|line| line.starts_with("kubectl delete pod")).unwrap();
+    let kill = kill.replace("kubectl ", &format!("kubectl --namespace={NAMESPACE} "));
+    run(Command::new("sh").args(["-c", &kill]));
+    without_alarm("a promotion", Duration::from_secs(60), || {
+        primary().is_some_and(|now| now != killed)
+    });
+    await_ready("daxcluster/default");
 }
 
 /// Leaves the cluster to the other tests, which install the chart with their own values.

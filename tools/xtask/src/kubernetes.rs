@@ -101,7 +101,7 @@ pub(crate) fn on_one_node(target: Target, python: &Path, reports: [&Path; 2]) ->
     with_images("readme", &["--one-node"], python, &[readme, others])
 }
 
-/// Upgrades the chart from the last release under writes. Then it runs each SDK in a pod, and enforces the NetworkPolicies.
+/// Upgrades the chart from the last release under writes, and rolls it back. Then it runs each SDK in a pod, and enforces the NetworkPolicies.
 pub(crate) fn as_shipped(python: &Path, reports: [&Path; 3]) -> Result<()> {
     test_build::build()?;
     let [.., commit] = upgrade::RELEASES;
