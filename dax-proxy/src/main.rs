@@ -18,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(20);
 
 /// The workspace's manifest says why.
 #[global_allocator]
-static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
+static ALLOCATOR: Counted<stator_allocator::Mimalloc> = Counted(stator_allocator::Mimalloc);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {

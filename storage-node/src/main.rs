@@ -35,7 +35,7 @@ const DEV_INDEX_WAIT: Duration = Duration::from_millis(500);
 
 /// The workspace's manifest says why.
 #[global_allocator]
-static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
+static ALLOCATOR: Counted<stator_allocator::Mimalloc> = Counted(stator_allocator::Mimalloc);
 
 fn main() -> ExitCode {
     stator_kit::descriptors::raise_limit();

@@ -68,6 +68,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("libs/access", "admin-api audit iam kit model policy");
     check("libs/admin-api", "model");
     check("libs/admission", "");
+    check("libs/allocator", "");
     check("libs/audit", "kit");
     check("libs/client", "admin-api kit model");
     check("libs/console", "");
@@ -103,7 +104,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("dax-proxy/cluster", "access dax-cache dax-codec dax-upstream front kit lease model");
     check(
         "dax-proxy",
-        "access admission audit client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
+        "access admission allocator audit client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
     );
     check("operator", "admin-api client kit lease model schedule");
     check("tools/xtask", "");

@@ -12,7 +12,7 @@ use stator_kit::allocator::{Counted, allocations};
 use tokio::time::Instant;
 
 #[global_allocator]
-static ALLOCATOR: Counted<mimalloc::MiMalloc> = Counted(mimalloc::MiMalloc);
+static ALLOCATOR: Counted<stator_allocator::Mimalloc> = Counted(stator_allocator::Mimalloc);
 
 const VALUE_BYTES: usize = 1024;
 

@@ -76,7 +76,7 @@ use servers::{Endpoint, REDIS, Servers};
 
 /// With the allocator of libc, the clients of the workloads spend a third of their time allocating.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: stator_allocator::Mimalloc = stator_allocator::Mimalloc;
 
 const VALUE_BYTES: usize = 1024;
 /// The most connections of a row. Each uses keys of its own, so that writers wait for the disk and not for each other.
