@@ -70,6 +70,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for another Region of `dev`, whose whole stop has to fit into [`DRAIN_TIMEOUT`].
 const REGION_UPLOAD_TIMEOUT: Duration = Duration::from_secs(7);
 const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+const ENGINE_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const USAGE_SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node.
@@ -303,8 +304,8 @@ impl Node {
             let repair = repair.clone();
             drop(tasks.ops.spawn_blocking("examine", move || repair.examine(&*engine)).await);
         }
-        drop(engine);
         report("ops", tasks.ops.shutdown(Duration::from_secs(1)).await.overdue);
+        close_engine(engine).await;
         tracing::info!("stopped");
         repair.needs_new_start()
     }
@@ -318,6 +319,21 @@ impl Tasks {
             groups: TaskOwner::new("groups"),
             ops: TaskOwner::new("ops"),
         }
+    }
+}
+
+/// Drops the last handle to the engine, so that the engine is closed before the volume is unlocked.
+///
+/// openraft's tasks have no owner of ours, and may keep a handle for a moment after their group has stopped.
+async fn close_engine(slot: Arc<OnceLock<Arc<dyn Engine>>>) {
+    let Some(engine) = slot.get().cloned() else { return };
+    drop(slot);
+    let deadline = Instant::now() + ENGINE_RELEASE_TIMEOUT;
+    while Arc::strong_count(&engine) > 1 {
+        if Instant::now() >= deadline {
+            return tracing::warn!("the engine is still in use, and closes with the process");
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{ACCEPT, HOST, HeaderMap, HeaderValue, LOCATION, ORIGIN};
+use http::header::{ACCEPT, HOST, HeaderValue, LOCATION, ORIGIN};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
