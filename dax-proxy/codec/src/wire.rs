@@ -5,6 +5,7 @@
 //! byte for byte.
 
 mod capacity;
+mod cursor;
 mod distinct;
 mod item;
 mod members;

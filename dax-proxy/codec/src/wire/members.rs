@@ -5,13 +5,12 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::Deserialize;
-use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use stator_model::{ApiError, ErrorCode};
 
 /// Most members of one object. The largest request of the API has under 30.
-const MEMBERS_MAX: usize = 256;
+pub(super) const MEMBERS_MAX: usize = 256;
 
 /// The members of an object, in their order. A name that comes twice is refused: if the proxy and the upstream differed
 /// about which one counts, the cached key could be another than the written one.
@@ -210,7 +209,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
 }
 
 /// The members of an object with values of one type. A name that comes twice is refused.
-pub(super) struct Object<'a, V>(pub(super) Vec<(Cow<'a, str>, V)>);
+struct Object<'a, V>(Vec<(Cow<'a, str>, V)>);
 
 impl<'de: 'a, 'a, V: Deserialize<'de>> Deserialize<'de> for Object<'a, V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -236,25 +235,6 @@ impl<'de: 'a, 'a, V: Deserialize<'de>> Deserialize<'de> for Object<'a, V> {
             }
         }
         deserializer.deserialize_map(MembersVisitor(PhantomData))
-    }
-}
-
-/// A struct that must be written as an object. serde would also take an array of its fields, which the upstream refuses.
-pub(super) struct Record<T>(pub(super) T);
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Record<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct RecordVisitor<T>(PhantomData<T>);
-        impl<'de, T: Deserialize<'de>> Visitor<'de> for RecordVisitor<T> {
-            type Value = T;
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("an object")
-            }
-            fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<T, M::Error> {
-                T::deserialize(MapAccessDeserializer::new(map))
-            }
-        }
-        deserializer.deserialize_map(RecordVisitor(PhantomData)).map(Self)
     }
 }
 

@@ -4,17 +4,17 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Deserialize;
 use serde_json::value::RawValue;
 use stator_model::expression::{ExpressionContext, ProjectionExpression};
 use stator_model::{ApiError, AttributeValue, KeySchema, Operation, PrimaryKey};
 
+use super::cursor::{Cursor, after_space, token};
 use super::item::parse_item_bytes;
-use super::members::{Members, Object, Record};
+use super::members::Members;
 use super::normal::normalised;
 use crate::read::{
-    CapacityMode, Few, KeyCodec, KeyTexts, Projections, RawKey, ReadRequest, TableItems, TablePage,
-    Target,
+    BATCH_KEYS_MAX, CapacityMode, Few, KeyCodec, KeyTexts, Projections, RawKey, ReadRequest,
+    TableItems, TablePage, Target,
 };
 
 /// The members that the cache understands. The upstream answers a request with others.
@@ -26,25 +26,6 @@ const OF_GET_ITEM: [&str; 6] = [
     "ExpressionAttributeNames",
     "ReturnConsumedCapacity",
 ];
-
-/// A BatchGetItem with only such members. It is parsed in one pass, because its keys make it long.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-struct Batch<'r> {
-    #[serde(borrow)]
-    request_items: Object<'r, Record<BatchPart<'r>>>,
-    return_consumed_capacity: Option<&'r str>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-struct BatchPart<'r> {
-    #[serde(borrow)]
-    keys: Vec<&'r RawValue>,
-    consistent_read: Option<bool>,
-    projection_expression: Option<&'r RawValue>,
-    expression_attribute_names: Option<&'r RawValue>,
-}
 
 /// Parses a GetItem, BatchGetItem, Query or Scan. `None`: only the upstream can answer it, or say what is wrong with it.
 ///
@@ -91,23 +72,55 @@ fn item<'r>(
     Some(Target::item(table, raw_key(key), projection(texts, projections)?))
 }
 
+/// Parses a BatchGetItem in one pass, because its keys make it long.
 fn batch<'r>(body: &'r [u8], projections: &Projections) -> Option<ReadRequest<'r>> {
-    let Record(Batch { request_items, return_consumed_capacity }) =
-        serde_json::from_str(str::from_utf8(body).ok()?).ok()?;
-    let part = |(table, Record(part)): (Cow<'r, str>, Record<BatchPart<'r>>)| {
-        let texts = [part.projection_expression, part.expression_attribute_names];
-        Some(TableItems {
-            table,
-            keys: part.keys.into_iter().map(|key| raw_key(key.get())).collect(),
-            projection: projection(texts.map(|text| text.map(RawValue::get)), projections)?,
-            is_consistent: part.consistent_read == Some(true),
-        })
-    };
-    Some(ReadRequest {
+    let mut cursor = Cursor::new(str::from_utf8(body).ok()?);
+    let (mut parts, mut capacity) = (Few::new(), None);
+    cursor.object(|name, cursor| match &*name {
+        "RequestItems" => cursor.object(|table, cursor| {
+            batch_part(table, cursor, projections).map(|part| parts.push(part))
+        }),
+        "ReturnConsumedCapacity" => cursor.value().map(|text| capacity = text),
+        _ => None,
+    })?;
+    cursor.is_at_end().then_some(ReadRequest {
         operation: Operation::BatchGetItem,
-        capacity: CapacityMode::from_text(return_consumed_capacity)?,
-        target: Target::batch(request_items.0.into_iter().map(part).collect::<Option<Few<_>>>()?)?,
+        capacity: CapacityMode::from_text(capacity)?,
+        target: Target::batch(parts)?,
     })
+}
+
+fn batch_part<'r>(
+    table: Cow<'r, str>,
+    cursor: &mut Cursor<'r>,
+    projections: &Projections,
+) -> Option<TableItems<'r>> {
+    let (mut keys, mut is_consistent) = (Few::new(), None);
+    let (mut expression, mut names) = (None, None);
+    cursor.object(|name, cursor| match &*name {
+        "Keys" => cursor.array(|cursor| {
+            (keys.len() < BATCH_KEYS_MAX).then_some(())?;
+            let json = cursor.skipped(after_string_key);
+            let json = json.or_else(|| cursor.value().map(RawValue::get));
+            json.map(|json| keys.push(raw_key(json)))
+        }),
+        "ConsistentRead" => cursor.value().map(|value| is_consistent = value),
+        "ProjectionExpression" => cursor.value().map(|value| expression = value),
+        "ExpressionAttributeNames" => cursor.value().map(|value| names = value),
+        _ => None,
+    })?;
+    let texts = [expression, names].map(|text: Option<&RawValue>| text.map(RawValue::get));
+    let projection = projection(texts, projections)?;
+    Some(TableItems { table, keys, projection, is_consistent: is_consistent == Some(true) })
+}
+
+/// Returns what follows a key of one or two strings without escapes. serde takes several times as long to skip one.
+fn after_string_key(json: &[u8]) -> Option<&[u8]> {
+    let (_, rest) = string_attribute(token(json, b'{')?)?;
+    match token(rest, b',') {
+        Some(second) => token(string_attribute(second)?.1, b'}'),
+        None => token(rest, b'}'),
+    }
 }
 
 fn page<'r>(
@@ -162,20 +175,16 @@ type StringAttribute<'b> = (&'b [u8], &'b [u8]);
 /// Reads `"name":{"S":"text"}`, and returns what follows, too.
 fn string_attribute(json: &[u8]) -> Option<(StringAttribute<'_>, &[u8])> {
     let (name, rest) = unescaped_string(json)?;
-    let rest = token(token(rest, b':')?, b'{')?.trim_ascii_start().strip_prefix(b"\"S\"")?;
+    let rest = after_space(token(token(rest, b':')?, b'{')?).strip_prefix(b"\"S\"")?;
     let (text, rest) = unescaped_string(token(rest, b':')?)?;
     Some(((name, text), token(rest, b'}')?))
 }
 
 fn unescaped_string(json: &[u8]) -> Option<(&[u8], &[u8])> {
     let rest = token(json, b'"')?;
-    let (text, rest) = rest.split_at(rest.iter().position(|byte| matches!(byte, b'"' | b'\\'))?);
+    let (text, rest) =
+        rest.split_at(rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20))?);
     Some((text, rest.strip_prefix(b"\"")?))
-}
-
-/// Returns what follows `expected`, if that is the next byte after white space.
-fn token(json: &[u8], expected: u8) -> Option<&[u8]> {
-    json.trim_ascii_start().strip_prefix(&[expected])
 }
 
 /// Returns `None` if the upstream refuses the projection, and `Some(None)` if the request has none.
@@ -229,6 +238,29 @@ mod tests {
             model.iter().for_each(|key| key.encode_partition(&mut expected));
             model.iter().for_each(|key| key.encode_sort(&mut expected));
             assert!(encoded == expected || (is_encoded && json.contains(r#""""#)), "{json}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_damaged_batch_is_typed_only_if_serde_finds_the_same_keys(
+            edits in proptest::collection::vec((0..140_usize, 0..2_usize, r#"[\{\}\[\]",:\\ \x0c\x01aé]?"#), 0..3),
+        ) {
+            let mut json = r#"{"RequestItems":{"t":{"Keys":[{"p":{"S":"a"},"s":{"S":"b"}}, {"p":{"N":"1"}}],"ConsistentRead":false}},"ReturnConsumedCapacity":"NONE"}"#.as_bytes().to_vec();
+            for (at, removed, inserted) in &edits {
+                let at = (*at).min(json.len() - 1);
+                json.splice(at..at + removed, inserted.bytes());
+            }
+            let Some(read) = batch(&json, &Projections::default()) else {
+                assert!(!edits.is_empty());
+                return Ok(());
+            };
+            let whole: serde_json::Value = serde_json::from_slice(&json).unwrap();
+            for part in read.parts() {
+                let keys = part.keys.iter().map(|key| serde_json::from_slice(&key.bytes).unwrap());
+                let keys = serde_json::Value::Array(keys.collect());
+                assert_eq!(keys, whole["RequestItems"][&*part.table]["Keys"]);
+            }
         }
     }
 
