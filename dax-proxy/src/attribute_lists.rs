@@ -33,9 +33,10 @@ const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
 
 /// The lists in one answer to a replica, by [`size_bytes`].
 const SLICE_BYTES: usize = 256 * 1024;
-/// How often a replica looks for a new session, and how long it waits for a slice of lists.
+/// How often a node looks for a new session or new lists, and how long a replica waits for a slice of lists.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
-const ENCRYPT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after a failure to encrypt the file or to write the table.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Two lists have the same hash. No answer is better than a wrong one.
 pub(crate) const SAME_ID: &str = "Two lists of attribute names have the same id; use DynamoDB JSON";
@@ -49,6 +50,8 @@ pub(crate) struct ListRegistry {
     file: Option<Arc<Mutex<ListFile>>>,
     /// Only with `--list-table`.
     table: Option<ListTable>,
+    /// The lists that this node knows, and that [`Self::backfill`] has still to write to `table`.
+    unpublished: Mutex<BTreeSet<ListId>>,
     /// Held while lists are written, so that finding new lists and remembering them is one step.
     keeping: tokio::sync::Mutex<()>,
     tasks: TaskOwner,
@@ -79,6 +82,7 @@ impl ListRegistry {
             quotas: Mutex::default(),
             file: None,
             table: None,
+            unpublished: Mutex::default(),
             keeping: tokio::sync::Mutex::default(),
             tasks,
         }
@@ -105,7 +109,7 @@ impl ListRegistry {
     }
 
     /// Writes lists to the table of `--list-table`, if there is one. A node that brings a new list into the cluster calls this
-    /// before any other step, so every list that a node knows is in the table.
+    /// before any other step, so the list is in the table before a client gets its id.
     pub(crate) async fn publish(&self, lists: &[AttributeList]) -> Result<(), ApiError> {
         let Some(table) = &self.table else { return Ok(()) };
         let new = self.new_of(lists)?;
@@ -115,6 +119,27 @@ impl ListRegistry {
             return Err(too_many());
         }
         table.put(&new).await
+    }
+
+    /// Writes each list that this node knows to the table of `--list-table`, once. Returns only if there is no such table.
+    ///
+    /// The file, or a peer without that flag, may have lists that [`Self::publish`] has never seen.
+    pub(crate) async fn backfill(self: Arc<Self>) {
+        let Some(table) = &self.table else { return };
+        loop {
+            let next = self.unpublished.lock().pop_first();
+            let Some((id, names)) = next.and_then(|id| Some((id, self.names(id)?))) else {
+                tokio::time::sleep(FOLLOW_EVERY).await;
+                continue;
+            };
+            // No retry can store a list whose id means another one in the table.
+            let same_id = ApiError::internal(SAME_ID);
+            if table.put(&[AttributeList { id, names }]).await.is_err_and(|error| error != same_id)
+            {
+                self.unpublished.lock().insert(id);
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        }
     }
 
     /// Looks a list up in the table of `--list-table`, if there is one.
@@ -176,7 +201,7 @@ impl ListRegistry {
                 self.tasks.spawn_blocking("attribute lists", move || file.lock().encrypt()).await
         {
             tracing::error!(%error, "cannot encrypt attribute lists");
-            tokio::time::sleep(ENCRYPT_RETRY_INTERVAL).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -278,6 +303,7 @@ impl ListRegistry {
         let size = size_bytes(&list);
         if self.by_id.write().insert(list.id, list.names).is_none() {
             self.bytes.fetch_add(size, Ordering::Relaxed);
+            self.unpublished.lock().insert(list.id);
         }
     }
 }
@@ -341,7 +367,7 @@ mod tests {
         let (registry, obstacle) = (open(&directory), directory.path().join(file::FILE_NAME));
         std::fs::create_dir(&obstacle).unwrap();
         tokio::join!(registry.encrypt(), async {
-            tokio::time::sleep(ENCRYPT_RETRY_INTERVAL / 2).await;
+            tokio::time::sleep(RETRY_INTERVAL / 2).await;
             registry.keep(vec![added.clone()]).await.unwrap();
             std::fs::remove_dir(&obstacle).unwrap();
         });

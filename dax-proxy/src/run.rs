@@ -179,6 +179,7 @@ impl Running {
         }
         caches.start_feed_reader(&mut base);
         native.follow_primary(cluster.clone(), &base);
+        base.spawn_until_stopped("lists for the table", Arc::clone(&native.lists).backfill());
         native.follow_encryption(&options, Arc::clone(&upstream), &base);
 
         let dependencies = Dependencies {

@@ -1,4 +1,4 @@
-"""What a cache in front of real storage nodes keeps doing while they fail, and what it keeps when it loses its directory."""
+"""What a cache keeps doing while real storage nodes fail, and what it keeps when it loses its directory."""
 
 import contextlib
 import os
@@ -14,6 +14,7 @@ import pytest
 from access_requests import filled_table
 from access_support import DENIED, REGION, Caller, Json, allow, code, definition, eventually, strings, unique
 from amazondax.DaxClient import DaxClient
+from amazondax.DaxError import DaxServiceError
 from amazondax.Tube import SocketTubePool
 from botocore.credentials import Credentials
 from conftest import conformance
@@ -22,6 +23,8 @@ from relay import Line, Relays
 from test_access_cache import ONLY_MINE, key_flags, native, refusal
 
 pytestmark = pytest.mark.extended
+
+LIST_TABLE = "--list-table=stator-cache-lists"
 
 
 @dataclass
@@ -93,22 +96,27 @@ def test_a_policy_on_leading_keys_decides_every_hit_of_a_connection(site: Site) 
                 assert refusal(limited.query, **query("other")) == DENIED
 
 
-def test_a_native_client_keeps_its_list_ids_when_the_cache_loses_its_directory(site: Site) -> None:
+@pytest.mark.parametrize("first_flags", [[LIST_TABLE], []], ids=["from the start", "flag added later"])
+def test_a_native_client_keeps_its_list_ids_when_the_cache_loses_its_directory(
+    site: Site, first_flags: list[str]
+) -> None:
     table, [port] = site.admin.new_table()["TableName"], free_ports(1)
     credentials = Credentials(site.admin.key, site.admin.secret)
     # AmazonDaxClient would forget its ids when it finds the address gone.
     dax: Any = DaxClient(SocketTubePool("dax", HOST, (HOST, port), socket.AF_INET, lambda: credentials, REGION))
 
     def puts(text: str) -> bool:
-        with contextlib.suppress(OSError, EOFError):
+        with contextlib.suppress(OSError, EOFError, DaxServiceError):
             return dax.put_item(TableName=table, Item=strings(pk="a", note=text)) is not None
         return False
 
-    with site.cache("first", "--list-table=stator-cache-lists", port=port).killed_at_exit() as cache:
+    with site.cache("first", *first_flags, port=port).killed_at_exit() as cache:
         site.admin.at(cache.url).must("PutItem", TableName=table, Item=strings(pk="a", note="over HTTP"))
         assert site.admin.must("ListTables")["TableNames"] == [table]
         assert puts("before")
-    with site.cache("second", "--list-table=stator-cache-lists", port=port).killed_at_exit():
+    with site.cache("first", LIST_TABLE, port=port).killed_at_exit():
+        eventually(lambda: site.admin.call("Scan", {"TableName": "stator-cache-lists"}).get("Count") == 1)
+    with site.cache("second", LIST_TABLE, port=port).killed_at_exit():
         eventually(lambda: puts("after"))
     stored = site.admin.must("GetItem", TableName=table, Key=strings(pk="a"), ConsistentRead=True)
     assert stored["Item"] == strings(pk="a", note="after")

@@ -19,7 +19,7 @@ pub(super) struct Acquaintances {
 struct Acquaintance {
     /// Its claim under another election than this node's.
     rivalry: Claim,
-    /// Describes the first setting that differs.
+    /// Describes the settings that differ.
     difference: Option<String>,
 }
 
@@ -41,13 +41,14 @@ impl Acquaintances {
         let (own, theirs) = (&self.own, &peer.settings);
         let is_other = own.election != theirs.election;
         // A flag that only one of the two knows belongs to a later release.
-        let flag = own.flags.iter().find_map(|(flag, value)| {
+        let flags = own.flags.iter().filter_map(|(flag, value)| {
             let other = theirs.flags.get(flag).filter(|other| *other != value)?;
             Some(format!("{} has {flag} {other}, and this node has {value}", peer.name))
         });
         let election =
             || format!("{} has {}, and this node has {}", peer.name, theirs.election, own.election);
-        let difference = is_other.then(election).or(flag);
+        let all = Vec::from_iter(is_other.then(election).into_iter().chain(flags));
+        let difference = (!all.is_empty()).then(|| all.join("; "));
         let rivalry = if is_other { peer.claim } else { Claim::None };
         self.record(&peer.name, Acquaintance { rivalry, difference })
     }
@@ -78,7 +79,7 @@ impl Acquaintances {
             .map(|(name, known)| (name.clone(), known.rivalry))
     }
 
-    /// Returns one difference for each peer that has any.
+    /// Returns the differences of each peer that has any.
     pub(super) fn differences(&self) -> Vec<String> {
         self.known.values().filter_map(|known| known.difference.clone()).collect()
     }

@@ -179,11 +179,11 @@ impl Cluster {
         let cluster = Arc::clone(self);
         self.tasks.spawn("replica", async move {
             tokio::select! {
-                            biased;
-                            () = cluster.keep_session() => {}
-                            () = cluster.follow_warming() => {}
-            () = cluster.compare_with_peers() => {}
-                        }
+                biased;
+                () = cluster.keep_session() => {}
+                () = cluster.follow_warming() => {}
+                () = cluster.compare_with_peers() => {}
+            }
         });
     }
 

@@ -77,11 +77,11 @@ impl Cluster {
                 }
             };
             tokio::select! {
-                            biased;
-                            () = token.cancelled() => return,
-                            () = self.has_new_primary.notified() => {}
-            () = tokio::time::sleep(pause) => {}
-                        }
+                biased;
+                () = token.cancelled() => return,
+                () = self.has_new_primary.notified() => {}
+                () = tokio::time::sleep(pause) => {}
+            }
         }
     }
 
@@ -93,8 +93,11 @@ impl Cluster {
         }
         let has_session = self.role.primary().is_some();
         match &*self.view.lock() {
-            View::Other { holder, read_at: Some(_), .. }
-                if self.is_peer(holder) && !has_session =>
+            // No lease shows whether a fixed primary runs.
+            View::Other { holder, read_at, .. }
+                if self.is_peer(holder)
+                    && !has_session
+                    && (read_at.is_some() || waited < GIVEN_UP_AFTER) =>
             {
                 Some(format!("joining the primary {holder}"))
             }

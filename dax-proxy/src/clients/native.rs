@@ -340,7 +340,9 @@ impl Connection<'_> {
             Ok(Request::DefineAttributeList(id)) => match self.native.find_list(id).await {
                 Ok(Some(names)) => Ok(encode_names(&names)),
                 Err(error) => Err(error),
-                Ok(None) => Err(ApiError::validation(format!("Attribute list {id} is not known"))),
+                Ok(None) => Err(ApiError::validation(format!(
+                    "Attribute list {id} is not known; restart the client"
+                ))),
             },
             // `next` has taken these requests already.
             Ok(Request::Authorize(_)) => {

@@ -36,7 +36,7 @@ fn settings(primary: &PrimaryOptions, options: &Options) -> Settings {
             format!("--lease-table {table} with --lease {name}")
         }
         PrimaryOptions::Lease(_) => "a lease".to_owned(),
-        PrimaryOptions::Fixed(name) => format!("no lease, and {name} first in --peers"),
+        PrimaryOptions::Fixed(name) => format!("no lease and the fixed primary '{name}'"),
     };
     let millis = |ttl: &Option<Duration>| ttl.unwrap_or_default().as_millis().to_string();
     let by_table = |ttls: &TableTtls| {

@@ -380,10 +380,11 @@ impl Upstream {
         let request = request.map_err(|_| FeedError::NoAnswer)?;
         let key = self.key.current().ok_or(FeedError::NoAnswer)?;
         let request = self.signed(&key.signer, request).map_err(|_| FeedError::NoAnswer)?;
-        let attempt = self.endpoints.attempt(request.uri());
+        // A poll waits for news, so it is no load, and one that a stopping node abandons says nothing about the endpoint.
+        let uri = request.uri().clone();
         let answer = self.questions.exchange(request, deadline).await;
-        if answer.as_ref().is_ok_and(|answer| !answer.status().is_server_error()) {
-            attempt.answered();
+        if !answer.as_ref().is_ok_and(|answer| !answer.status().is_server_error()) {
+            self.endpoints.suspect(&uri);
         }
         match answer {
             Ok(answer) if answer.status() == StatusCode::OK => Ok(answer),

@@ -73,6 +73,11 @@ impl Endpoints {
         Attempt { endpoints: self, endpoint, is_answered: false }
     }
 
+    /// Sends later requests to other endpoints than that of `uri`.
+    pub(super) fn suspect(&self, uri: &Uri) {
+        self.attempt(uri).suspect();
+    }
+
     /// Records that the endpoint has answered a probe.
     pub(super) fn restore(&self, uri: &Uri) {
         if !self.named(uri).is_healthy.swap(true, Ordering::Relaxed) {

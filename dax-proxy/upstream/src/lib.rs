@@ -27,9 +27,7 @@ pub use self::client::{
     AnswerMemory, FeedError, Upstream, UpstreamError, UpstreamOptions, UpstreamStartError,
 };
 pub use self::endpoints::Endpoints;
-#[cfg(any(test, feature = "testing"))]
-pub use self::exchange::Exchange;
-pub use self::exchange::RawConnection;
+pub use self::exchange::{Exchange, RawConnection};
 pub use self::key::{OwnKey, SigningKey};
 pub use self::question::Question;
 pub use self::region::region_of;

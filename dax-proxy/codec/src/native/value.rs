@@ -126,7 +126,9 @@ pub(super) fn read_values(bytes: &[u8], lists: &dyn AttributeLists) -> Read<Item
         .and_then(|id| lists.names(id))
         // With a guess, values would get wrong names.
         .ok_or_else(|| {
-            Box::new(ApiError::validation(format!("Attribute list {id} is not known")))
+            Box::new(ApiError::validation(format!(
+                "Attribute list {id} is not known; restart the client"
+            )))
         })?;
     let mut item = Item::new();
     for name in names.iter() {

@@ -82,6 +82,19 @@ async fn a_slow_replica_has_no_session_until_it_is_fast_again() {
 }
 
 #[tokio::test]
+async fn a_replica_of_a_fixed_primary_is_ready_only_with_its_entries() {
+    let mut cluster = Nodes::start(2, Election::FirstPeer).await;
+    cluster.ready(&[0, 1]).await;
+    assert_eq!(cluster.put(0, "a", "1").await.status, 200);
+    cluster.stop(1).await;
+    cluster.set_links(1, Mode::Slow);
+    cluster.run(1).await;
+    let readiness = cluster.nodes[1].running.as_ref().unwrap().readiness.clone();
+    until("readiness", || readiness.is_ready()).await;
+    assert_eq!(cluster.metric(1, "stator_dax_item_cache_entries").await, 1);
+}
+
+#[tokio::test]
 async fn nodes_with_another_ttl_say_so_until_it_is_the_same_again() {
     let mut cluster = Nodes::start(2, Election::FirstPeer).await;
     let usual = cluster.cache.item_ttl;
