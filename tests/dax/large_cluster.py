@@ -1,4 +1,4 @@
-"""Three cache nodes with millions of entries: two join, all are restarted in turn, and the primary is killed, under load.
+"""Three cache nodes with millions of entries under load: two join, all restart in turn, and the primary is killed.
 
 It prints the longest pauses and the entries that are left. It fails if a read is stale, if a call fails outside the
 kill, if a node is ready before it is warm, or if a survivor has lost more than a hundredth of the entries.
@@ -136,7 +136,8 @@ def primary_of(caches: list[Cache]) -> Cache:
 
 
 def disturb(caches: list[Cache], load: Load, entries: int) -> None:
-    print("| event | seconds | longest pause of writes, s | of hits, s | failed calls |\n| --- | --- | --- | --- | --- |")
+    print("| event | seconds | longest pause of writes, s | of hits, s | failed calls |")
+    print("| --- | --- | --- | --- | --- |")
     for cache in caches[1:]:
         with load.measured("a replica joins"):
             start_warm(cache, entries)

@@ -19,6 +19,7 @@ mod dependency_cache;
 mod fuzz;
 mod images;
 mod kubernetes;
+mod large_cache;
 mod local_kubernetes;
 mod named_tests;
 mod nextest;
@@ -85,6 +86,8 @@ enum Command {
     Reliability(reliability::Options),
     /// Kill the primary of three cache nodes again and again, and print how long it takes until another node replaces it.
     Promotions(promotions::Options),
+    /// Join, roll and kill three cache nodes with millions of entries under load, and print the longest pauses.
+    LargeCache(large_cache::Options),
     /// Run a short program with each of the AWS SDKs, against a storage node and through a cache.
     Sdks(sdks::Options),
     /// Upgrade nodes from each release to this version, back, and forward again, under load, and check every answer.
@@ -112,6 +115,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::SoakStore(options) => soak_store::run(&options),
         Command::Reliability(options) => reliability::run(&options),
         Command::Promotions(options) => promotions::run(&options),
+        Command::LargeCache(options) => large_cache::run(&options),
         Command::Sdks(options) => sdks::run(&options),
         Command::Upgrade(options) => upgrade::run(&options),
     }

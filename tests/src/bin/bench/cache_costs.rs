@@ -1,5 +1,6 @@
 //! The cache beside Redis: the server's processor time for each kind of hit, and the memory of a small item.
 //!
+//! The servers have one processor and the load another, because Redis has one thread.
 //! The caller is an IAM user, and the requests have the headers and options that the published clients send.
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::runtime::Runtime;
 
 use crate::access::create_key;
 use crate::chart::BarChart;
+use crate::processors::Processors;
 use crate::servers::{Endpoint, START_LIMIT, Servers, table};
 use crate::{Options, machine, median};
 
@@ -51,7 +53,7 @@ const ROWS: [(&str, Side, Side); 10] = [
     ("Query hit of 20 items, native", Side::Native(Request::Query), Side::Redis(PAGE)),
     ("Query hit of 20 items, HTTP", Side::Http(Request::Query), Side::Redis(PAGE)),
     ("PutItem, HTTP", Side::Http(Request::Put), Side::Store(Request::Put)),
-    ("GetItem at the store, without a cache", Side::Store(Request::Get), Side::Redis(1)),
+    ("GetItem at the upstream, without a cache", Side::Store(Request::Get), Side::Redis(1)),
 ];
 
 #[derive(Clone, Copy)]
@@ -83,8 +85,15 @@ struct Setup {
 pub(crate) fn run(runtime: &Runtime, options: &Options) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let mut servers = Servers::none(&options.bin_dir, folder.path())?;
-    let setup = runtime.block_on(Setup::start(&mut servers))?;
-    println!("Processor time of the server for one request, on {}.\n", machine::describe());
+    println!(
+        "Memory, and processor time of the server for one request, on {}.\n",
+        machine::describe()
+    );
+    let setup = runtime.block_on(Processors::choose()?.start(Setup::start(&mut servers)))?;
+    // First, because Redis would reuse the memory of the answers that it has sent.
+    if options.selects("memory") {
+        runtime.block_on(setup.print_memory(&servers))?;
+    }
     println!("| request | us | beside | us | median ratio |\n| --- | --- | --- | --- | --- |");
     let mut groups = Vec::new();
     for (name, side, other) in ROWS.into_iter().filter(|(name, ..)| options.selects(name)) {
@@ -109,9 +118,6 @@ pub(crate) fn run(runtime: &Runtime, options: &Options) -> Result<()> {
             groups.push((name.to_owned(), vec![of(|round| round.0), of(|round| round.1)]));
         }
     }
-    if options.selects("memory") {
-        runtime.block_on(setup.print_memory(&servers))?;
-    }
     let chart = BarChart {
         title: "Processor time of a hit, µs".to_owned(),
         series: vec!["dax-proxy".to_owned(), "Redis".to_owned()],
@@ -124,7 +130,7 @@ impl Side {
     fn label(self) -> String {
         match self {
             Self::Native(_) | Self::Http(_) => "the cache".to_owned(),
-            Self::Store(_) => "the store".to_owned(),
+            Self::Store(_) => "the upstream".to_owned(),
             Self::Redis(1) => "Redis GET".to_owned(),
             Self::Redis(keys) => format!("Redis MGET of {keys}"),
         }
@@ -256,11 +262,12 @@ impl Setup {
         send_all(&cache, &opening, dax::parse, gets).await?;
         let read_bytes = bytes_each(cache.resident_mib()? - before_mib);
 
-        println!("\n| memory of an item of {SMALL_BYTES} bytes | bytes | Redis | ratio |");
+        println!("| memory of an item of {SMALL_BYTES} bytes | bytes | Redis | ratio |");
         println!("| --- | --- | --- | --- |");
         for (when, bytes) in [("written", written_bytes), ("after native reads", read_bytes)] {
             println!("| {when} | {bytes:.0} | {redis_bytes:.0} | {:.2} |", bytes / redis_bytes);
         }
+        println!();
         Ok(())
     }
 }

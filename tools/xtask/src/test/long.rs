@@ -186,6 +186,10 @@ pub(super) fn upgrade() -> Result<()> {
     xtask(&["upgrade"])
 }
 
+pub(super) fn large_cache() -> Result<()> {
+    xtask(&["large-cache"])
+}
+
 pub(super) fn soaks() -> Result<()> {
     let [first_release, ..] = upgrade::RELEASES;
     xtask(&["soak-store", "--seconds=90", "--pause-seconds=10", "--writers=8"])?;

@@ -26,7 +26,7 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
     let checks = match phase {
         Build | Downloads | Rust | Clusters | Conformance | Clients | ConformanceCluster | Deny
         | Doc | RustSdk | Seeds | Engine | Endurance | Unrest | IncrementalExports | Regions
-        | Demo => vec![],
+        | LargeCache | Demo => vec![],
         Lint => vec![rust_linters(), setup::check(&tools::LINTERS)],
         RustExtended => vec![user_namespaces(), rust_linters()],
         DaxClients => vec![clients()],

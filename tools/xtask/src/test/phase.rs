@@ -55,6 +55,8 @@ pub(super) enum Phase {
     SystemCalls,
     /// Long: one node of three has a full disk, and recovers.
     FullNode,
+    /// Long: three cache nodes with three million entries are joined, rolled and killed.
+    LargeCache,
     /// Long: the tests with processes, for longer and with more faults.
     Endurance,
     /// Long: from each release to this version, back, and forward again.
@@ -124,6 +126,7 @@ impl Phase {
             Self::Engine => long::engine(),
             Self::SystemCalls => long::system_calls(),
             Self::FullNode => long::full_node(),
+            Self::LargeCache => long::large_cache(),
             Self::Endurance => long::endurance(),
             Self::Upgrade => long::upgrade(),
             Self::Soaks => long::soaks(),
