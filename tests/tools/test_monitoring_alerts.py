@@ -193,7 +193,7 @@ CASES = [
     Case("StatorCacheThrottles", "Cache node a-0 refuses requests because too many are in flight",
          {'stator_dax_throttled_total{instance="a-0"}': "0+60x20"},
          {'stator_dax_throttled_total{instance="a-0"}': "500x20"}, NODE),
-    gauge("StatorCacheServesNoHits", "Cache node a-0 sends all reads to the store",
+    gauge("StatorCacheServesNoHits", "Cache node a-0 sends all reads to the upstream",
           "stator_dax_cluster_serves_hits", NODE, 0, 1),
     # The operator's pod is gone.
     Case("StatorOperatorDown", "No operator leads in namespace system",

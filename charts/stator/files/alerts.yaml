@@ -446,7 +446,7 @@ groups:
         annotations:
           summary: "Prometheus cannot reach cache node {{ $labels.instance }}"
           description: >-
-            Read the node's log, and start it again. No data is lost, and clients can use the store directly meanwhile.
+            Read the node's log, and start it again. No data is lost, and clients can use the upstream directly meanwhile.
       - alert: StatorCacheFaults
         expr: |
           sum by (namespace, stator_cluster) (rate(stator_dax_faults_total[5m]))
@@ -456,8 +456,8 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to the cache fail with a server error"
           description: >-
-            If stator_dax_upstream_not_sent_total or stator_dax_upstream_lost_total grows, the cache cannot reach its store.
-            Otherwise the store itself fails, or a cache node is cut off from its primary.
+            If stator_dax_upstream_not_sent_total or stator_dax_upstream_lost_total grows, the cache cannot reach its upstream.
+            Otherwise the upstream itself fails, or a cache node is cut off from its primary.
       - alert: StatorCacheThrottles
         expr: rate(stator_dax_throttled_total[5m]) > 0.1
         for: 10m
@@ -465,13 +465,13 @@ groups:
         annotations:
           summary: "Cache node {{ $labels.instance }} refuses requests because too many are in flight"
           description: >-
-            If stator_dax_upstream_request_seconds is high, the store is slow. Otherwise add cache nodes, or give them more processor time.
+            If stator_dax_upstream_request_seconds is high, the upstream is slow. Otherwise add cache nodes, or give them more processor time.
       - alert: StatorCacheServesNoHits
         expr: stator_dax_cluster_serves_hits == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Cache node {{ $labels.instance }} sends all reads to the store"
+          summary: "Cache node {{ $labels.instance }} sends all reads to the upstream"
           description: >-
             The node has no primary. Check the network between the cache nodes, and that they reach the Kubernetes API for their Lease.
 
