@@ -16,6 +16,7 @@ mod protocol;
 mod sidecars;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use stator_front::Front;
 use stator_kit::http::Peer;
@@ -39,6 +40,23 @@ pub(crate) struct Clients {
     pub(crate) region: String,
     /// The memory budget of the requests in flight.
     pub(crate) memory: Budget,
+    pub(crate) lame_duck: Arc<LameDuck>,
+}
+
+/// Whether the node is about to stop. Each answer over HTTP then closes its connection.
+///
+/// A load balancer moves only new connections. One that the node closed between two requests could fail the next request.
+#[derive(Default)]
+pub(crate) struct LameDuck(AtomicBool);
+
+impl LameDuck {
+    pub(crate) fn begin(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn has_begun(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl Clients {

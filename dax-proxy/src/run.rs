@@ -45,7 +45,7 @@ use self::ports::Ports;
 use self::readiness::Dependencies;
 use crate::access::{Auditor, may_have_snapshot, wait_until_upstream_encrypts};
 use crate::attribute_lists::{ListRegistry, ListTable};
-use crate::clients::Clients;
+use crate::clients::{Clients, LameDuck};
 use crate::identity::{Identity, IdentityError};
 use crate::metrics::Metrics;
 use crate::node::PeerRequests;
@@ -104,6 +104,7 @@ pub struct Running {
     pub readiness: Readiness,
     /// Cancelled when the proxy begins to stop, so that it does not become ready afterwards.
     serving: CancellationToken,
+    lame_duck: Arc<LameDuck>,
     tasks: TaskOwner,
     ops_tasks: TaskOwner,
     audit: AuditWriter,
@@ -189,6 +190,7 @@ impl Running {
             credentials: credentials.store(),
             lease_table_denied: base.metrics.lease_table_denied.clone(),
         };
+        let lame_duck = Arc::<LameDuck>::default();
         let clients = Clients {
             gate: credentials.into_gate(&options, &region, &proxy, &base),
             requires_tls: options.tls.as_ref().is_some_and(|tls| tls.is_required),
@@ -196,6 +198,7 @@ impl Running {
             front: Front::new(Arc::clone(&base.random)),
             region,
             memory: base.memory.clone(),
+            lame_duck: Arc::clone(&lame_duck),
         };
         let client_ports =
             ClientPorts::new(clients, native, &caches, options.cache.connections_max, &mut base);
@@ -212,6 +215,7 @@ impl Running {
             ops_address: addresses.ops,
             readiness,
             serving,
+            lame_duck,
             tasks: base.tasks,
             ops_tasks,
             audit,
@@ -239,6 +243,7 @@ impl Running {
     /// at once.
     pub async fn serve_on(&self, lame_duck: Duration) {
         self.serving.cancel();
+        self.lame_duck.begin();
         self.readiness.set_not_ready("shutting down".to_owned());
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !lame_duck.is_zero()) {
             cluster.retire();

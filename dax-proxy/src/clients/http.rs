@@ -7,7 +7,7 @@ mod hits;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::{HOST, ORIGIN};
+use http::header::{CONNECTION, HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -72,6 +72,9 @@ impl HttpService {
         };
         if has_origin {
             share_with_any_origin(response.headers_mut());
+        }
+        if self.clients.lame_duck.has_begun() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
     }

@@ -191,3 +191,16 @@ async fn an_entry_ends_when_its_ttl_attribute_has_passed() {
         assert_eq!(proxy.get(pk).await.cache(), "hit", "{pk}");
     }
 }
+
+#[tokio::test]
+async fn a_lame_duck_serves_hits_and_closes_each_connection_with_its_answer() {
+    let proxy = Proxy::start().await;
+    proxy.get("a").await;
+    assert_eq!(proxy.get("a").await.headers["connection"], "keep-alive");
+    proxy.running.serve_on(std::time::Duration::ZERO).await;
+    for _ in 0..3 {
+        let hit = proxy.get("a").await;
+        assert_eq!(hit.cache(), "hit");
+        assert_eq!(hit.headers["connection"], "close");
+    }
+}

@@ -46,7 +46,10 @@ impl HttpHits {
         let proxy = &clients.proxy;
         let operation =
             plain_operation(head).filter(|operation| Handling::of(*operation) == Handling::Read)?;
-        if proxy.records_hits() || clients.check_transport().is_err() {
+        if proxy.records_hits()
+            || clients.check_transport().is_err()
+            || clients.lame_duck.has_begun()
+        {
             return None;
         }
         let (now, time) = (Instant::now(), proxy.policies.now());
