@@ -5,7 +5,7 @@
 //! a call with its own path. A node that does not know the path answers with a status other than 200, and the caller
 //! goes on without it.
 //!
-//! [`stator_dax_cluster`] and `sidecar` in the program define the messages. `docs/internals/formats.md` describes their bytes.
+//! The crate of the cluster and `sidecar` in the program define the messages. `docs/internals/formats.md` describes their bytes.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
