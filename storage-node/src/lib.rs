@@ -9,4 +9,3 @@ pub mod config;
 pub mod error;
 pub mod log_targets;
 pub mod node;
-pub mod workers;

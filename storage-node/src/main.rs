@@ -23,7 +23,6 @@ use stator_storage_node::log_targets;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
 };
-use stator_storage_node::workers::Workers;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_volume::identity::volume::BACKUPS;
 
@@ -108,7 +107,8 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     };
     stator_kit::tls::install_crypto_provider();
     let seams = Seams { clock: Arc::new(SystemWallClock), random: Arc::new(OsRandom), log_filter };
-    Workers::start()?.block_on(until_stopped(options, seams))
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    runtime.block_on(until_stopped(options, seams))
 }
 
 /// Runs a command for people, and prints its result.

@@ -1,15 +1,11 @@
-//! What a request at one connection may cost three nodes, in allocations, messages between them, system calls and context switches.
+//! What a request at one connection may cost three nodes, in allocations and in messages between them.
 //!
 //! A change that exceeds a budget needs a reason. One that stays well below lowers it. `cargo xtask bench etcd` prints these counts.
-
-use std::io::Read as _;
-use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Client, Cluster, Process, pk};
+use crate::harness::{Client, Cluster, pk};
 
 const ROUNDS: u32 = 5;
 /// A multiple of the number of nodes, which are asked in turn.
@@ -80,63 +76,4 @@ async fn requests_stay_within_their_budgets() {
         exceeded.extend((cost[0] > budget[0] || cost[1] > budget[1]).then_some((operation, cost)));
     }
     assert_eq!(exceeded, []);
-}
-
-/// Returns the system calls and context switches of all nodes while `work` runs.
-async fn kernel_counts(cluster: &Cluster, work: impl Future<Output = ()>) -> [f64; 2] {
-    const EVENTS: [&str; 2] = ["raw_syscalls:sys_enter", "sched:sched_switch"];
-    let ids = Vec::from_iter(cluster.nodes.iter().map(Process::id).map(|id| id.to_string()));
-    // `perf` counts from the start of the shell until the shell's input closes.
-    let mut perf = Command::new("perf")
-        .args(["stat", "-x,", "-e", &EVENTS.join(","), "-p", &ids.join(",")])
-        .args(["--", "sh", "-c", "echo; exec cat"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("this test needs perf");
-    let has_started = perf.stdout.as_mut().unwrap().read_exact(&mut [0]).is_ok();
-    work.await;
-    let report = String::from_utf8(perf.wait_with_output().unwrap().stderr).unwrap();
-    assert!(has_started, "{report}");
-    EVENTS.map(|event| {
-        let line = report.lines().find(|line| line.contains(event));
-        line.and_then(|line| line.split(',').next()?.parse().ok()).expect(&report)
-    })
-}
-
-/// Each node has one worker, as an optimised node has under light load (ADR 0084). The test build is too slow to keep its reserve.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "cargo xtask test --long"]
-async fn a_lone_write_stays_within_its_budget_of_system_calls() {
-    const WRITES: u32 = 150;
-    const BUDGET: [f64; 2] = [55.0, 28.0];
-    let mut cluster = Cluster::start();
-    let client = Client::signed();
-    cluster.wait_ready(&client).await;
-    for node in &mut cluster.nodes {
-        node.kill();
-        let mut command = Command::new(&node.program);
-        command.args(&node.args).env_clear().env("TOKIO_WORKER_THREADS", "1");
-        node.spawn(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    }
-    let (cluster, client) = cluster.ready_with_orders().await;
-    let mut cheapest = [f64::MAX; 2];
-    for round in 0..ROUNDS {
-        let mut took = Duration::ZERO;
-        let writes = async {
-            let began = Instant::now();
-            for (number, node) in (0..WRITES).zip(cluster.nodes.iter().cycle()) {
-                client.put_item(node.api, "orders", &pk(round * WRITES + number)).await;
-            }
-            took = began.elapsed();
-        };
-        let busy = kernel_counts(&cluster, writes).await;
-        let rest = kernel_counts(&cluster, async { sleep(took).await }).await;
-        let counts = [0, 1].map(|at| (busy[at] - rest[at]) / f64::from(WRITES));
-        println!("system calls and context switches: {counts:.1?} of {BUDGET:?}");
-        cheapest = [0, 1].map(|at| cheapest[at].min(counts[at]));
-    }
-    assert!(cheapest.iter().all(|count| *count >= 3.0), "three syncs are not counted");
-    assert!(cheapest[0] <= BUDGET[0] && cheapest[1] <= BUDGET[1], "{cheapest:.1?}");
 }

@@ -94,10 +94,6 @@ impl Process {
         self.child = Some(Server::start(command).unwrap());
     }
 
-    pub(crate) fn id(&self) -> u32 {
-        self.child.as_ref().unwrap().id()
-    }
-
     /// SIGKILL, as a crash.
     pub(crate) fn kill(&mut self) {
         self.child = None;

@@ -36,9 +36,6 @@ pub(crate) const NODE_JS: Needed = Needed {
     found: || on_path("node") && on_path("npm"),
 };
 
-pub(crate) const PERF: Needed =
-    Needed { what: "perf", package: "linux-perf", found: || on_path("perf") };
-
 /// Makes sure that the workspace can be built.
 pub(crate) fn build_tools() -> Result<()> {
     packages(&TO_BUILD)

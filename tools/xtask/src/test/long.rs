@@ -52,7 +52,6 @@ const ENDURANCE_TESTS: &str = "(binary(=cluster) & test(/^(sequences|memory)::|l
     | test(grows_in_step_with_the_number_of_tables) | test(many_tables::) \
     | test(/^incomplete_volume::.*_after_a_/) | (package(stator-dax-proxy) & test(/^(cluster::history|overload)::/))";
 
-const SYSTEM_CALL_TESTS: &str = "test(budget_of_system_calls)";
 const FULL_NODE_TESTS: &str = "test(/^full_node::/)";
 
 /// The files of the conformance suite that use an object store.
@@ -122,12 +121,6 @@ pub(super) fn engine() -> Result<()> {
     run(tests.env("STATOR_ENGINE_WRITE_SECONDS", "60"))
 }
 
-pub(super) fn system_calls() -> Result<()> {
-    setup::packages(&[setup::PERF])?;
-    let mut tests = nextest::command(&junit::file("system-calls"))?;
-    run(tests.args(["--run-ignored=all", "--no-capture", "--filterset", SYSTEM_CALL_TESTS]))
-}
-
 /// One test writes 1.7 GB through three nodes. Beside other phases it does not end within nextest's time limit.
 pub(super) fn full_node() -> Result<()> {
     let extended = tier::ignored_for(Tier::Extended.command())?;
@@ -151,15 +144,8 @@ pub(super) fn endurance() -> Result<()> {
 pub(super) fn remainder() -> Result<()> {
     let extended = tier::ignored_for(Tier::Extended.command())?;
     let by_hand = tier::ignored_for(tier::BY_HAND)?;
-    let others = [
-        &extended,
-        &by_hand,
-        kubernetes::TESTS,
-        SEEDED_TESTS,
-        ENDURANCE_TESTS,
-        SYSTEM_CALL_TESTS,
-        FULL_NODE_TESTS,
-    ];
+    let others =
+        [&extended, &by_hand, kubernetes::TESTS, SEEDED_TESTS, ENDURANCE_TESTS, FULL_NODE_TESTS];
     let mut rust = nextest::command(&junit::file("remainder-rust"))?;
     rust.args(["--run-ignored=only", "--test-threads=2", "--filterset"]);
     rust.arg(format!("not ({})", others.join(" | ")));

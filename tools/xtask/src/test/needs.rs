@@ -33,7 +33,6 @@ pub(super) fn unmet(phase: Phase) -> Vec<String> {
         Tools => tools::check(),
         Setup | Kind | Kubernetes => vec![kind()],
         LocalKubernetes => vec![root(), kind(), setup::check(&[kubernetes::SOCAT])],
-        SystemCalls => vec![root(), setup::check(&[setup::PERF])],
         FullNode => vec![user_namespaces()],
         KubernetesSoak => vec![root(), kind()],
         Shipped => {

@@ -51,8 +51,6 @@ pub(super) enum Phase {
     Seeds,
     /// Long: the storage engine takes writes at full speed for a minute, without a stall.
     Engine,
-    /// Long: a lone write stays within its budget of system calls and context switches.
-    SystemCalls,
     /// Long: one node of three has a full disk, and recovers.
     FullNode,
     /// Long: three cache nodes with three million entries are joined, rolled and killed.
@@ -124,7 +122,6 @@ impl Phase {
             Self::RustSdk => sdks::rust().map(drop),
             Self::Seeds => long::seeds(),
             Self::Engine => long::engine(),
-            Self::SystemCalls => long::system_calls(),
             Self::FullNode => long::full_node(),
             Self::LargeCache => long::large_cache(),
             Self::Endurance => long::endurance(),

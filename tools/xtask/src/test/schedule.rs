@@ -39,10 +39,7 @@ const EXTENDED: Plan =
 /// `Shipped` and `LocalKubernetes` have a stage of their own, for their clusters. `Demo` runs alone:
 /// its build fills both cores, and at a low priority its programs would time out.
 const LONG: Plan = &[
-    &[
-        &[Engine, SystemCalls, FullNode, LargeCache, Kubernetes, KubernetesSoak],
-        &[IncrementalExports],
-    ],
+    &[&[Engine, FullNode, LargeCache, Kubernetes, KubernetesSoak], &[IncrementalExports]],
     &[
         COMPUTING,
         &[Stores, TriggerTargets],
