@@ -225,8 +225,8 @@ pub struct ServeArgs {
     #[arg(long, env = "STATOR_CONNECTIONS_MAX", default_value_t = CONNECTIONS_MAX,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub connections_max: u32,
-    /// Number of data groups of a new cluster, 1 to 256. Default: two for each node, so that leaders spread evenly. A cluster
-    /// adds groups by itself when all are busy, up to two for each node.
+    /// Number of data groups of a new cluster, 1 to 256. With this flag, tables use all groups evenly. Default: one for every three
+    /// nodes, and partitions on the same nodes share a group. Either way, a cluster adds groups when it needs them.
     #[arg(long, env = "STATOR_GROUPS", value_parser = clap::value_parser!(u32).range(1..=256))]
     pub groups: Option<u32>,
     /// Serve strongly consistent reads under a leader lease of half a second. The nodes' clocks must run at about the same

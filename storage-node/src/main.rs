@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{CommandFactory as _, Parser};
-use stator_catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use stator_core::options::{AfterClockJump, Upkeep};
 use stator_formats as formats;
 use stator_formats::FormatLevel;
@@ -26,8 +25,6 @@ use stator_storage_node::node::{
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_volume::identity::volume::BACKUPS;
 
-/// The number of data groups of `dev`: one for each partition of a table.
-const DEV_GROUPS: u32 = 4;
 /// Programs on the same machine expect global indexes to follow at once. Only an index that is far behind makes them wait in
 /// vain.
 const DEV_INDEX_WAIT: Duration = Duration::from_millis(500);
@@ -211,7 +208,7 @@ fn dev(args: DevArgs) -> anyhow::Result<NodeOptions> {
         account_id,
         regions: Regions::Every,
         shared_db,
-        groups: DEV_GROUPS,
+        groups: None,
         credentials_file,
         access: access.options(),
         security: Security::Insecure,
@@ -270,7 +267,6 @@ fn serve(args: ServeArgs) -> anyhow::Result<NodeOptions> {
         keys,
         upkeep,
     } = args;
-    let groups = groups.unwrap_or_else(|| default_groups(sorted.len()));
     let first_store = backups.store().map_or(BackupPlace::None, BackupPlace::Store);
     let security = tls_dir.map_or(Security::Insecure, Security::Tls);
     if has_rpc && matches!(security, Security::Insecure) {
@@ -325,9 +321,4 @@ fn log_no_rpc(args: &ServeArgs) {
     } else if args.no_rpc {
         tracing::info!("--no-rpc has no effect, because the node has other peers or --tls-dir");
     }
-}
-
-/// Returns the number of data groups of a new cluster: several for each node, so that leaders and a lost node's traffic spread evenly.
-fn default_groups(nodes: usize) -> u32 {
-    u32::try_from(nodes.saturating_mul(GROUPS_PER_NODE).clamp(4, GROUPS_MAX)).unwrap_or(u32::MAX)
 }

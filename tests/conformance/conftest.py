@@ -115,6 +115,8 @@ class Cluster:
         write_credentials(folder, ACCESS_KEY, SECRET_KEY)
         ports = [member_ports() for _ in range(3)]
         peers = {f"node-{number}": f"127.0.0.1:{own['rpc']}" for number, own in enumerate(ports)}
+        # With several groups, the suite covers transactions and moves across them. `dev` has one.
+        flags = ("--groups=6", *flags)
         self.nodes = [
             Member(folder, name, f"--rack=rack-{number}", *flags, ports=ports[number], peers=peers).spawn()
             for number, name in enumerate(peers)

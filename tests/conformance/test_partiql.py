@@ -673,12 +673,13 @@ def test_an_invalid_parameter_fails_only_its_statement(batch, client, hash_table
 
 
 @pytest.mark.endpoints("node")
-def test_the_statements_that_only_stator_runs_keep_running(request, run, batch, client, hash_table, pk):
+def test_the_statements_that_only_stator_runs_keep_running(request, run, client, hash_table, pk):
     if request.config.getoption("--endpoint"):
         pytest.skip("DynamoDB refuses them")
     client.put_item(TableName=hash_table, Item={"pk": pk, "größe": {"N": "5"}})
     run(f'UPDATE "{hash_table}" SET n = 1 WHERE pk IN [?]', pk)
-    (answer,) = batch((f'SELECT größe FROM "{hash_table}" WHERE pk = ? AND n = 1', pk))["Responses"]
+    select = {"Statement": f'SELECT größe FROM "{hash_table}" WHERE pk = ? AND n = 1', "Parameters": [pk]}
+    (answer,) = client.batch_execute_statement(Statements=[select | {"ConsistentRead": True}])["Responses"]
     assert answer["Item"] == {"größe": {"N": "5"}}
     assert run(f'SELECT * FROM "{hash_table}" WHERE pk = ?', {"S": "x" * 2049}) == []
 

@@ -47,6 +47,12 @@ pub fn root_key() -> Key {
     Key { id: "AKIATEST".to_owned(), secret: "secret-of-the-test".to_owned() }
 }
 
+/// Returns the variable that spreads each table over several groups, so that a test covers transactions across them.
+#[must_use]
+pub fn several_groups(nodes: usize) -> (&'static str, String) {
+    ("STATOR_GROUPS", (2 * nodes).max(4).to_string())
+}
+
 /// A cluster of processes on 127.0.0.1. Dropping it ends them; in a test that has failed, it also prints the end of their
 /// logs.
 pub struct NodeProcesses {
@@ -66,15 +72,15 @@ struct Node {
 }
 
 impl NodeProcesses {
-    /// Starts `count` nodes with empty volumes below `folder`, without TLS between them.
+    /// Starts `count` nodes with empty volumes below `folder`, without TLS between them, and with [`several_groups`].
     ///
     /// # Errors
     /// If a process cannot be started.
     pub fn start(folder: &Path, count: usize) -> Result<Self> {
-        Self::start_program(folder, count, program("storage-node")?)
+        Self::start_with(folder, count, program("storage-node")?, vec![several_groups(count)])
     }
 
-    /// As [`NodeProcesses::start`], with a `storage-node` of another release.
+    /// As [`NodeProcesses::start`], with a `storage-node` of another release and its default groups.
     ///
     /// # Errors
     /// If a process cannot be started.

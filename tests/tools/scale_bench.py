@@ -198,7 +198,9 @@ def nodes(folder: pathlib.Path, options: argparse.Namespace) -> None:
 def is_balanced(region: Region) -> bool:
     status = region.admin("/v1/cluster")
     replicas = [node["replicas"] for node in status["nodes"] if node["state"] == "Ready"]
-    is_even = len(replicas) == len(region.ports) and max(replicas) - min(replicas) <= 1
+    # Placement does not count the meta group.
+    is_even = len(replicas) == len(region.ports) and max(replicas) - min(replicas) <= 2 and min(replicas) > 0
+    is_even = is_even and not status.get("moves")
     # A replica counts from the moment at which its snapshot is on the disk. The file goes when the engine has it.
     return is_even and status["underReplicatedGroups"] == 0 and not any(region.folder.glob("node-*/log/*.snapshot"))
 

@@ -1,4 +1,7 @@
-"""`stator raise-formats`, `backup-store` and `trim-stream`. Commands for several nodes are in test_cli_cluster.py."""
+"""`stator raise-formats`, `pack`, `backup-store` and `trim-stream`.
+
+Commands for several nodes are in test_cli_cluster.py.
+"""
 
 import pathlib
 import shutil
@@ -24,6 +27,19 @@ def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
         assert "older programs refuse" in stator("raise-formats", "--yes").out
         stator(*vectors)
         assert "the newest that its nodes know" in stator("raise-formats").out
+
+
+def test_a_table_that_an_earlier_release_has_spread_is_packed_with_its_items(tmp_path: pathlib.Path) -> None:
+    archive = ROOT / "storage-node/tests/fixtures/volume-level-4.tar.gz"
+    subprocess.run(["tar", "-xzf", archive], cwd=tmp_path, check=True)
+    with DevNode(tmp_path, "--partition-window-seconds=20", data="volume-level-4") as node:
+        stator, client = Stator("--endpoint", node.url, "--region", "us-east-1"), conformance.make_client(node.url)
+        table = client.list_tables()["TableNames"][0]
+        items = client.scan(TableName=table)["Items"]
+        said = stator("pack", table).out.splitlines()
+        assert said[0].startswith(f"{table} is in 4 groups") and said[-1] == f"{table} is packed into one group"
+        assert items and client.scan(TableName=table)["Items"] == items
+        assert "absent" in stator("pack", "absent", code=1).err
 
 
 def test_a_check_of_the_backup_store_misses_a_lost_backup(tmp_path: pathlib.Path) -> None:

@@ -1,7 +1,8 @@
-//! `stator drain`, `replace-node`, `remove-node`, `keep-node`, `scrub`, `trust-clock`, `raise-formats`, `trim-stream` and
-//! `backup-store`.
+//! `stator drain`, `replace-node`, `remove-node`, `keep-node`, `scrub`, `trust-clock`, `raise-formats`, `trim-stream`,
+//! `pack` and `backup-store`.
 
 mod drain;
+mod pack;
 mod trim_stream;
 
 use std::process::ExitCode;
@@ -55,6 +56,7 @@ pub(crate) async fn run(target: &Target, command: MaintenanceCommand) -> Result<
         MaintenanceCommand::RaiseFormats { level, yes } => {
             raise_formats(target, &link().await?.admin, level, yes).await
         }
+        MaintenanceCommand::Pack { table } => pack::run(&link().await?.admin, &table).await,
         MaintenanceCommand::TrimStream(options) => {
             trim_stream::run(&link().await?.admin, options, &target.tasks).await
         }

@@ -12,6 +12,7 @@
 //! `POST /v1/scrub` answers [`ScrubResponse`]. `POST /v1/choose-state` takes [`ChooseStateRequest`] and answers
 //! [`ChooseStateResponse`]. `POST /v1/trust-clock` answers [`TrustClockResponse`].
 //! `POST /v1/tables/{name}/trim-stream/preview` answers [`TrimPreview`], and `POST /v1/tables/{name}/trim-stream` answers [`TrimResponse`].
+//! `POST /v1/tables/{name}/pack` answers [`PackResponse`].
 //!
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
@@ -304,6 +305,16 @@ pub struct VoterStatus {
 pub struct DrainLeadersResponse {
     /// How many groups the node led and another node leads now.
     pub moved_leaders: u32,
+}
+
+/// How far the packing of a table is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PackResponse {
+    /// The groups that hold the table and its indexes now.
+    pub groups: Vec<u32>,
+    /// Whether no partition is left to move.
+    pub is_complete: bool,
 }
 
 /// The answer to raising the level of the formats.

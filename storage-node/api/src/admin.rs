@@ -94,6 +94,7 @@ impl Admin {
             .route("/v1/tables/{name}/rotate-key", ManageKeys, post(keys::rotate_of_table))
             .route("/v1/scrub", Scrub, post(scrub))
             .route("/v1/tables/{name}/partitions", Read, get(partitions))
+            .route("/v1/tables/{name}/pack", PackTable, post(pack_table))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
             .route("/v1/tables/{name}/trim-stream", TrimStream, post(streams::trim))
             .route("/v1/tables/{name}/trim-stream/preview", TrimStream, post(streams::preview))
@@ -211,6 +212,12 @@ async fn partitions(admin: Permitted, Path(name): Path<String>) -> Response {
         Ok(None) => plain(StatusCode::NOT_FOUND, "no table of this name"),
         report => answer_with(report),
     }
+}
+
+/// Has the cluster pack the named table, and answers how far that is.
+async fn pack_table(admin: Permitted, Path(name): Path<String>) -> Response {
+    let Some(database) = admin.database.get() else { return ask_another() };
+    answer_with(database.reshape.pack_table(&name, Instant::now() + NODES_TIMEOUT).await)
 }
 
 async fn replace_node(admin: Permitted, Path(name): Path<String>, body: Bytes) -> Response {

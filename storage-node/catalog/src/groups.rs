@@ -4,7 +4,7 @@ use stator_replication::GroupId;
 
 use super::CatalogState;
 
-/// A cluster aims at so many data groups for each node, and never has more than [`GROUPS_MAX`] (ADR 0014).
+/// The most data groups that a cluster adds for each node (ADR 0014).
 pub const GROUPS_PER_NODE: usize = 2;
 /// The most data groups that a cluster has.
 pub const GROUPS_MAX: usize = 512;
@@ -46,6 +46,13 @@ impl CatalogState {
         of_tables.chain(of_dropped).any(|row| row.group_id == group)
     }
 
+    /// Whether the catalog lists the group as a coordinator of tokens, or as a former one that may still have their records.
+    pub fn keeps_tokens(&self, group: GroupId) -> bool {
+        let mut listed =
+            self.coordinators.iter().flat_map(|row| row.groups.iter().chain(&row.former));
+        listed.any(|listed| *listed == group)
+    }
+
     /// An id that no group has ever had.
     pub fn next_group_id(&self) -> GroupId {
         self.groups
@@ -55,11 +62,16 @@ impl CatalogState {
             .map_or(GroupId(1), |last| GroupId(last.0 + 1))
     }
 
-    /// The newest group, if there are too many for the nodes. The `founding` groups stay, the meta group among them: they
-    /// coordinate the transactions with a token.
+    /// Returns the most data groups that the nodes may have. A single node may have as many as three
+    /// nodes, because it must be able to send each of its groups to new ones.
+    pub fn groups_max(&self) -> usize {
+        (self.nodes.len().max(3) * GROUPS_PER_NODE).min(GROUPS_MAX)
+    }
+
+    /// The newest group, if there are too many for the nodes. The `founding` groups stay, the meta group among them.
     pub fn surplus_group(&self, founding: usize) -> Option<GroupId> {
         let is_added = |group: &GroupId| usize::try_from(group.0).is_ok_and(|id| id >= founding);
-        let are_too_many = self.staying_groups().count() > self.nodes.len() * GROUPS_PER_NODE;
+        let are_too_many = self.staying_groups().count() > self.groups_max();
         self.staying_groups().next_back().filter(|group| are_too_many && is_added(group))
     }
 }

@@ -100,6 +100,8 @@ pub struct CatalogState {
     pub forming: Option<FormingRow>,
     /// The groups that are being emptied, and those that have ended.
     pub ending: Arc<BTreeSet<GroupId>>,
+    /// The groups that coordinate tokens. `None` while the founding groups do.
+    pub coordinators: Option<Arc<rows::CoordinatorsRow>>,
     /// The names whose node was replaced.
     pub replacements: Arc<BTreeMap<String, ReplacementRow>>,
     /// Deleted tables and indexes whose data is still being removed, by storage id.
@@ -324,6 +326,7 @@ fn with_rows(
             GROUP_PREFIX => next.groups = groups(state)?,
             NODE_PREFIX => next.nodes = nodes(state)?,
             FORMING_KEY => next.forming = read(state, key)?,
+            rows::COORDINATORS_KEY => next.coordinators = read(state, key)?.map(Arc::new),
             COMPRESSION_PREFIX => {
                 take_row(
                     &mut next.compressions,
@@ -427,6 +430,7 @@ fn whole(
         former_targets: by_id(state, FORMER_TARGET_PREFIX, Target::id)?,
         keys: by_id(state, DATA_KEY_PREFIX, |row: &DataKeyRow| row.storage_id)?,
         forming: read(state, FORMING_KEY)?,
+        coordinators: read(state, rows::COORDINATORS_KEY)?.map(Arc::new),
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),
         nodes: nodes(state)?,

@@ -19,6 +19,7 @@
 //! 0x12 | group id 4             EndingRow      a group that is being emptied, or has ended
 //! 0x13 | slot 1                 RecentRow      the keys of a recent change, see `../recent.rs`
 //! 0x14 | storage id 8           CompressionRow see `../class.rs`
+//! 0x15                          CoordinatorsRow the groups that coordinate tokens, see `layout.rs`
 //! 0x18, 0x19                    the backup store, see `store.rs`
 //! 0x1a | name                   an identity, see `identities.rs`
 //! 0x1d | target id 16           Target         a scalable target, see `auto_scaling.rs`
@@ -65,8 +66,8 @@ pub use self::backups::{
 pub use self::contents::{ComparisonRow, ContentsRow};
 pub use self::extras::{ArchiveReaderRow, NodeExtras, TableExtras};
 pub use self::layout::{
-    Cuts, ENDING_PREFIX, EndingRow, FORMING_KEY, FormerRow, FormerStateRow, FormingRow,
-    HeritageRow, LayoutRow, ReshapeRow, StepRow, ending_key,
+    COORDINATORS_KEY, CoordinatorsRow, Cuts, ENDING_PREFIX, EndingRow, FORMING_KEY, FormerRow,
+    FormerStateRow, FormingRow, HeritageRow, LayoutRow, ReshapeRow, StepRow, ending_key,
 };
 pub use self::replacements::{REPLACEMENT_PREFIX, ReplacementRow, replacement_key};
 pub use self::store::{

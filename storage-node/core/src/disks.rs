@@ -71,7 +71,15 @@ impl Disks {
         self.is_pacing() || self.is_any_short()
     }
 
-    fn survey(&self) -> Arc<Survey> {
+    /// Returns the size of the smallest volume among the nodes that answer. `None` if all store in memory.
+    pub fn smallest_bytes(&self) -> Option<u64> {
+        let survey = self.survey();
+        let peers = survey.peers.values().map(|peer| peer.disk.size_bytes);
+        peers.chain([self.own.status().size_bytes]).filter(|bytes| *bytes > 0).min()
+    }
+
+    /// Returns what the other nodes have last reported.
+    pub fn survey(&self) -> Arc<Survey> {
         Arc::clone(&self.survey.lock())
     }
 }

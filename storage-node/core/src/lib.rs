@@ -8,6 +8,7 @@ pub mod clocks;
 pub mod disks;
 mod groups;
 mod keys;
+mod load;
 pub mod metrics;
 mod nodes;
 pub mod obstacle;

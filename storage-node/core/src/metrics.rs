@@ -241,4 +241,9 @@ impl TableMetrics {
         let counter = &self.transaction_conflict;
         counter.get_or_create(&OfTable::named(table)).inc();
     }
+
+    /// Returns how often [`Self::conflicted`] has counted for `table`.
+    pub fn conflicts_so_far(&self, table: &str) -> u64 {
+        self.transaction_conflict.get(&OfTable::named(table)).map_or(0, |counter| counter.get())
+    }
 }

@@ -38,10 +38,22 @@ pub struct Upkeep {
     pub scrub: ScrubOptions,
     /// When partitions split, move and merge.
     pub partitions: PartitionLimits,
+    /// How partitions use the groups of the same nodes.
+    pub spread: Spread,
     /// The limits of tables and of the account.
     pub quotas: Quotas,
     /// What expiry and retention do after the clock has jumped forward.
     pub after_clock_jump: AfterClockJump,
+}
+
+/// How partitions use the groups of the same nodes (ADR 0098).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Spread {
+    /// They share one group, until it is too large or its leader is saturated.
+    #[default]
+    AsNeeded,
+    /// They use all groups evenly, because `--groups` has asked for that many.
+    Evenly,
 }
 
 /// What a node does after its clock has jumped forward.
@@ -70,6 +82,7 @@ impl Default for Upkeep {
             global: GlobalTiming::default(),
             scrub: ScrubOptions::default(),
             partitions: PartitionLimits::default(),
+            spread: Spread::AsNeeded,
             quotas: Quotas::DEFAULT,
             after_clock_jump: AfterClockJump::Wait,
         }

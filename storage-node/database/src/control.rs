@@ -13,6 +13,7 @@ use stator_catalog::message::{ControlMessage, ControlOperation, Refusal};
 use stator_catalog::rows::CountersRow;
 use stator_core::Cluster;
 use stator_core::change::Change;
+use stator_core::options::Spread;
 use stator_encryption::Encryption;
 use stator_expiry as expiry;
 use stator_formats::FormatLevel;
@@ -24,7 +25,7 @@ use stator_model::error::ApiError;
 use stator_model::limits::Quotas;
 use stator_model::operations::UpdateTableRequest;
 use stator_model::table::table_name_of;
-use stator_replication::GroupId;
+use stator_reshape::Reshaper;
 use stator_tables::plan::Planner;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_transfers::plan::plan_transfer;
@@ -36,6 +37,7 @@ pub struct Control {
     archive: Arc<Archive>,
     encryption: Arc<Encryption>,
     global: Arc<GlobalTables>,
+    reshape: Arc<Reshaper>,
     unsupported_settings: UnsupportedSettings,
     /// The limits of tables and of the account, as this node's flags set them.
     pub quotas: Quotas,
@@ -47,6 +49,7 @@ impl Control {
         archive: &Arc<Archive>,
         encryption: &Arc<Encryption>,
         global: &Arc<GlobalTables>,
+        reshape: &Arc<Reshaper>,
         unsupported_settings: UnsupportedSettings,
         quotas: Quotas,
     ) -> Arc<Self> {
@@ -55,6 +58,7 @@ impl Control {
             archive: Arc::clone(archive),
             encryption: Arc::clone(encryption),
             global: Arc::clone(global),
+            reshape: Arc::clone(reshape),
             unsupported_settings,
             quotas,
         })
@@ -85,12 +89,16 @@ impl Control {
         self.encryption
             .change_catalog(request_id, deadline, self.unsupported_settings, |state, counters| {
                 // By the very catalog that is changed: a group may just have begun to end.
-                let groups: Vec<GroupId> = state.receiving_groups().collect();
+                let groups = self.reshape.homes(state);
                 let planner = Planner {
                     cluster_id: self.cluster.identity.founding.cluster_id,
                     now_millis: self.cluster.now_millis(),
                     table_id: self.cluster.random.next_u128(),
                     groups: &groups,
+                    home: groups
+                        .first()
+                        .copied()
+                        .filter(|_| self.reshape.spread == Spread::AsNeeded),
                     unsupported_settings: self.unsupported_settings,
                     is_alone: self.cluster.is_alone(),
                     sizes: &sizes,

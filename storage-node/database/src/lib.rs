@@ -146,7 +146,7 @@ impl Database {
         let is_enforced = options.throttling == Throttling::Full;
         let collections = CollectionLimit { bytes: upkeep.item_collection_bytes, is_enforced };
         let items = Items::new(core, &throughput, collections);
-        let transactions = rooms.add(Transactions::new(core, &throughput, &items));
+        let transactions = rooms.add(Transactions::new(core, &throughput, &items, upkeep.spread));
         let streams = rooms.add(Streams::new(core, upkeep));
         let archive = rooms.add(Archive::new(core, upkeep, store, problem, metrics.archive));
         let tables = rooms.add(Tables::new(core, &streams));
@@ -173,7 +173,7 @@ impl Database {
             &transactions,
             &tables,
             backups.clone(),
-            limits,
+            upkeep,
             metrics.reshape,
         ));
         let sizes = rooms.add(SizeCounter::new(core, &reshape, upkeep));
@@ -188,6 +188,7 @@ impl Database {
             &archive,
             &encryption,
             &global,
+            &reshape,
             options.unsupported_settings,
             upkeep.quotas,
         );

@@ -79,9 +79,12 @@ impl FormatLevel {
     /// From this level on, tables may have vector indexes.
     pub const VECTORS: Self = Self(4);
 
+    /// From this level on, the catalog lists the groups that coordinate tokens (ADR 0099).
+    pub const COORDINATORS: Self = Self(5);
+
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 
     /// The level with this number; there is none below [`FormatLevel::FIRST`].
     #[must_use]

@@ -65,6 +65,12 @@ pub enum Fault {
     StampsIgnored,
     /// A partition moves without the ids of its requests.
     RequestsNotMoved,
+    /// A transaction joins a round while a refusal of its call is being made final.
+    CallNotLatched,
+    /// A new coordinator runs a transaction without asking the former one for its token.
+    TokensNotRecalled,
+    /// A former coordinator still runs the transactions that a stale router sends.
+    FenceIgnored,
 }
 
 #[cfg(any(test, feature = "testing"))]

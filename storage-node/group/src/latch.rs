@@ -4,7 +4,7 @@
 //! replaces the very item that its condition saw. The writes of a round hold it together. Items share latches by hash: that needs no allocation and no map, and
 //! rarely makes a write wait for that of another item.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use futures::future::join_all;
@@ -33,6 +33,7 @@ pub struct Latches {
 /// the client has gone.
 #[derive(Debug)]
 pub struct Latch {
+    pub(crate) number: u64,
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -48,12 +49,20 @@ impl Latches {
     /// # Cancel safety
     /// Dropping the future gives up the place in the queue and nothing else.
     pub(crate) async fn lock(&self, item_key: &[u8], deadline: Instant) -> Option<Latch> {
-        let slot = usize::try_from(latch_of(item_key)).ok().and_then(|at| self.slots.get(at))?;
-        if let Ok(guard) = Arc::clone(slot).try_lock_owned() {
-            return Some(Latch { _guard: guard });
+        self.lock_number(latch_of(item_key), deadline).await
+    }
+
+    /// As [`Self::lock`], by the number of the latch.
+    pub(crate) async fn lock_number(&self, number: u64, deadline: Instant) -> Option<Latch> {
+        if let Some(latch) = self.try_lock_number(number) {
+            return Some(latch);
         }
-        let guard = timeout_at(deadline, Arc::clone(slot).lock_owned()).await.ok()?;
-        Some(Latch { _guard: guard })
+        let guard = timeout_at(deadline, self.slot(number)?.lock_owned()).await.ok()?;
+        Some(Latch { number, _guard: guard })
+    }
+
+    fn slot(&self, number: u64) -> Option<Arc<Mutex<()>>> {
+        self.slots.get(usize::try_from(number).ok()?).cloned()
     }
 
     /// Waits for the latches of several items. All callers take them in the same order, so that two of them never wait for
@@ -66,10 +75,10 @@ impl Latches {
         item_keys: impl Iterator<Item = &[u8]>,
         deadline: Instant,
     ) -> Option<Vec<Latch>> {
-        let by_slot: BTreeMap<u64, &[u8]> = item_keys.map(|key| (latch_of(key), key)).collect();
-        let mut latches = Vec::with_capacity(by_slot.len());
-        for key in by_slot.into_values() {
-            latches.push(self.lock(key, deadline).await?);
+        let numbers: BTreeSet<u64> = item_keys.map(latch_of).collect();
+        let mut latches = Vec::with_capacity(numbers.len());
+        for number in numbers {
+            latches.push(self.lock_number(number, deadline).await?);
         }
         Some(latches)
     }
@@ -77,9 +86,11 @@ impl Latches {
     /// The latch of `item_key`, if it is free now. A caller that holds a latch already must not wait for another one,
     /// unless it uses `Latches::lock_all`.
     pub fn try_lock(&self, item_key: &[u8]) -> Option<Latch> {
-        let slot = usize::try_from(latch_of(item_key)).ok().and_then(|at| self.slots.get(at))?;
-        let guard = Arc::clone(slot).try_lock_owned().ok()?;
-        Some(Latch { _guard: guard })
+        self.try_lock_number(latch_of(item_key))
+    }
+
+    pub(crate) fn try_lock_number(&self, number: u64) -> Option<Latch> {
+        Some(Latch { number, _guard: self.slot(number)?.try_lock_owned().ok()? })
     }
 
     /// Waits until each latch was free at some moment after the call. Every write that held one at the call is then

@@ -8,8 +8,9 @@
 //! - [`Leader::log`] proposes an [`Entry`]. An entry is applied only in the term in which it was evaluated.
 //!
 //! `log` is also the only way to write. It makes every [`LogCommand`], and [`Changes`] takes items only from a partition
-//! that the leader has checked. A [`round`] does the same for several writes of one item.
+//! that the leader has checked. A [`round`] does the same for several requests that wait for the same items.
 
+pub mod member;
 pub mod round;
 
 use std::sync::Arc;
@@ -30,7 +31,6 @@ use tokio::time::Instant;
 
 use super::LocalGroup;
 use super::changes::{Changes, Opened};
-use super::latch::Latch;
 use super::outcome::Outcome;
 use super::partition::ItemRows;
 use super::space::SpaceGrant;
@@ -268,7 +268,7 @@ impl Leader {
     fn log_together(
         &self,
         entries: Vec<(Entry, Bytes)>,
-        latch: Latch,
+        held: impl Send + 'static,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         // A node that could not read a remembered request has stopped leading. Replicas might skip that request alone.
@@ -285,7 +285,7 @@ impl Leader {
         }
         let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
         // In the same order as in `log`.
-        let held = Box::new((notings, in_flight, latch));
+        let held = Box::new((notings, in_flight, held));
         let applied = self.local.replica.handle.propose_together(commands, deadline, held);
         let leader = self.clone();
         Box::pin(async move {

@@ -4,7 +4,7 @@
 //! leader does so through [`leader`], which is the only file that proposes to the log. The files in reading order:
 //!
 //! - [`leader`]: confirms the answers to writes and logs their changes. Strongly consistent reads make sure themselves
-//!   that this node leads, by [`replica`]. The writes that are [`waiting`] for one item share a [`leader::round`].
+//!   that this node leads, by [`replica`]. The requests that are `waiting` for one item share a [`leader::round`].
 //! - [`requests`]: what makes a request take effect at most once, and an answer final.
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
 //!   A new write also needs a grant of disk [`space`].
@@ -41,7 +41,7 @@ pub mod tally;
 mod tasks;
 pub mod transaction_rows;
 mod versions;
-pub mod waiting;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -59,11 +59,13 @@ use self::collections::Collections;
 use self::fence::Fenced;
 use self::guard::GroupGuard;
 use self::latch::{Latch, Latches};
+use self::leader::member::Member;
 use self::locks::GroupLocks;
 use self::migration::{Migration, Watch};
 use self::purge::Purges;
 use self::replica::Replica;
 use self::tasks::GroupTasks;
+use self::waiting::Waiting;
 
 /// A group that lives on this node.
 pub struct LocalGroup {
@@ -77,6 +79,7 @@ pub struct LocalGroup {
     /// Of the items of its partitions. Each group has its own: while a group has lost its majority, its writes hold
     /// their latches, and those of other groups must not wait for them.
     pub latches: Latches,
+    waiting: Waiting<Member>,
     /// Which partitions the group holds, as its leader has cached them.
     pub guard: GroupGuard,
     locks: Arc<GroupLocks>,
@@ -112,6 +115,7 @@ impl LocalGroup {
             random,
             region,
             latches: Latches::default(),
+            waiting: Waiting::default(),
             guard: GroupGuard::default(),
             locks: Arc::default(),
             backlog: Backlog::default(),

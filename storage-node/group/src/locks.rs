@@ -5,10 +5,11 @@
 //! the log in a [`LockGuard`]. The guard reads the changed locks from the engine before it frees the latches, so under an
 //! item's latch the cache is current.
 //!
-//! A transaction may wait here until the locks of others are gone (ADR 0069). It holds no latch meanwhile.
+//! A request may wait here until the locks of others are gone (ADR 0069). It holds no latch meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -29,11 +30,14 @@ use super::leader::Leader;
 use super::state::{partitions_of, retired_of};
 use super::transaction_rows::{LockRow, decode, lock_key, locks_of};
 
+/// How long one lock may keep a request waiting. A router repeats a message that has no answer after 1.5 s.
+pub const WAIT_MAX: Duration = Duration::from_secs(1);
+
 /// The leader's cache of the locks in its group.
 #[derive(Debug, Default)]
 pub(super) struct GroupLocks {
     held: Mutex<Held>,
-    /// Orders the transactions that wait for locks: only the one that has the turns of all its items looks at them.
+    /// Orders the requests that wait for locks: only the one that has the turns of all its items looks at them.
     turns: Latches,
     /// Notified when a [`LockGuard`] ends.
     changed: Notify,
@@ -65,7 +69,29 @@ pub struct Holder {
     pub since: Option<Instant>,
 }
 
+/// A transaction with one coordinator, through all its attempts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Owner {
+    /// See [`Attempt::record`].
+    pub record: u128,
+    /// A token can pass to another group, whose attempts are not ordered with those of the former one.
+    pub coordinator: GroupId,
+}
+
+/// How long a request waits for locked items.
+#[derive(Debug, Clone, Copy)]
+pub enum LockWait {
+    /// Until this time. It is for a transaction that holds locks elsewhere meanwhile.
+    Until(Instant),
+    /// Until it has waited [`WAIT_MAX`] for one lock, however long the queue is.
+    WhileLocksChange,
+}
+
 impl Holder {
+    fn is_of(&self, owner: Option<Owner>) -> bool {
+        owner == Some(Owner { record: self.attempt.record, coordinator: self.coordinator })
+    }
+
     fn of(partition_id: PartitionId, row: &LockRow, since: Option<Instant>) -> Self {
         Self {
             partition_id,
@@ -115,9 +141,9 @@ impl Leader {
         Ok(self.locks(|_| true)?.into_iter().map(|(_, holder)| Hlc(holder.hlc)).min())
     }
 
-    /// Takes the latches of several items once no other transaction has locked any of them, first come first served.
+    /// Takes the latches of several items once no other transaction than `owner` has locked any of them, first come first served.
     ///
-    /// After `wait_until`, or when this leadership ends, it takes them although they are locked.
+    /// When `wait` is over, or this leadership ends, it takes them although they are locked.
     ///
     /// # Errors
     /// [`Refusal::NotExecuted`] at the deadline.
@@ -125,44 +151,64 @@ impl Leader {
     pub async fn latch_unlocked(
         &self,
         keys: &[Bytes],
-        attempt: Attempt,
-        wait_until: Instant,
+        owner: Option<Owner>,
+        wait: LockWait,
         deadline: Instant,
     ) -> Result<Vec<Latch>, Refusal> {
-        let (locks, wait_until) = (&self.local.locks, wait_until.min(deadline));
+        let (locks, began) = (&self.local.locks, Instant::now());
+        let turn_until = match wait {
+            LockWait::Until(until) => until.min(deadline),
+            LockWait::WhileLocksChange => deadline,
+        };
         // Others may be waiting for a lock of this very request, so it must not queue behind them.
-        if wait_until <= Instant::now()
-            || self.has_holder(keys, |holder| holder.record == attempt.record)?
+        if turn_until <= began
+            || self.find_lock(keys, |holder| holder.is_of(owner))?.is_some()
             || faults::has(Fault::LocksNotAwaited)
         {
             return self.local.latch_all(keys.iter().map(Bytes::as_ref), deadline).await;
         }
-        let _turns = locks.turns.lock_all(keys.iter().map(Bytes::as_ref), wait_until).await;
+        let _turns = locks.turns.lock_all(keys.iter().map(Bytes::as_ref), turn_until).await;
         loop {
             let changed = locks.changed.notified();
             let latches = self.local.latch_all(keys.iter().map(Bytes::as_ref), deadline).await?;
-            let is_locked = self.has_holder(keys, |holder| holder.record != attempt.record)?;
-            if !is_locked || wait_until <= Instant::now() || !self.still_leads() {
+            let Some((_, holder)) = self.find_lock(keys, |holder| !holder.is_of(owner))? else {
+                return Ok(latches);
+            };
+            let until = match wait {
+                LockWait::Until(_) => turn_until,
+                LockWait::WhileLocksChange => holder.since.unwrap_or(began).max(began) + WAIT_MAX,
+            };
+            if until <= Instant::now() || !self.still_leads() {
                 return Ok(latches);
             }
             drop(latches);
             tokio::select! {
                 biased;
                 () = changed => {}
-                () = sleep_until(wait_until) => {}
+                () = sleep_until(until) => {}
+                () = sleep_until(deadline) => return Err(Refusal::NotExecuted),
                 () = self.lost() => {}
             }
         }
     }
 
-    /// Whether an attempt that is `wanted` has locked one of the items.
-    fn has_holder(
+    /// Returns one of `keys` that another transaction than `owner` has locked.
+    pub fn locked_key<'k>(
         &self,
-        keys: &[Bytes],
-        wanted: impl Fn(Attempt) -> bool,
-    ) -> Result<bool, Refusal> {
+        keys: &'k [Bytes],
+        owner: Option<Owner>,
+    ) -> Result<Option<&'k Bytes>, Refusal> {
+        Ok(self.find_lock(keys, |holder| !holder.is_of(owner))?.map(|(key, _)| key))
+    }
+
+    fn find_lock<'k>(
+        &self,
+        keys: &'k [Bytes],
+        wanted: impl Fn(&Holder) -> bool,
+    ) -> Result<Option<(&'k Bytes, Holder)>, Refusal> {
         let held = self.held_locks()?;
-        Ok(keys.iter().filter_map(|key| held.by_item.get(key)).any(|holder| wanted(holder.attempt)))
+        let mut locks = keys.iter().filter_map(|key| Some((key, *held.by_item.get(key)?)));
+        Ok(locks.find(|(_, holder)| wanted(holder)))
     }
 
     fn held_locks(&self) -> Result<MutexGuard<'_, Held>, Refusal> {
@@ -257,9 +303,13 @@ impl Drop for LockGuard {
 }
 
 /// Whether `asking` may take an item that `holder` has locked. Only an older attempt of the same request gives way: its
-/// coordinator was replaced or has given it up, so it will never be decided.
-pub fn gives_way(holder: Attempt, asking: Attempt) -> bool {
-    holder.record == asking.record && holder <= asking
+/// coordinator was replaced or has given it up, so it will never be decided. Each comes with the group that coordinates it,
+/// because only the attempts of one group are ordered.
+pub fn gives_way(
+    (holder, its_group): (Attempt, GroupId),
+    (asking, group): (Attempt, GroupId),
+) -> bool {
+    holder.record == asking.record && its_group == group && holder <= asking
 }
 
 #[cfg(test)]
@@ -279,6 +329,8 @@ mod tests {
     #[test]
     fn only_an_older_attempt_of_the_same_request_gives_way() {
         let asking = attempt(1, 5, 10);
+        assert!(!gives_way((attempt(1, 4, 99), GroupId(2)), (asking, GroupId(1))));
+        let gives_way = |holder, asking| gives_way((holder, GroupId(1)), (asking, GroupId(1)));
         assert!(gives_way(attempt(1, 4, 99), asking));
         assert!(gives_way(attempt(1, 5, 9), asking));
         assert!(gives_way(asking, asking), "a repetition of the message");

@@ -18,6 +18,9 @@ const OUTCOME_VERSION: u8 = 2;
 /// 0.5 cannot read them, so it calls the outcome unknown and does not execute the request.
 pub const REFUSED: Bytes = Bytes::from_static(b"\0refused");
 
+/// The outcome of a transaction whose token another group has taken over. Since format level 5.
+pub const RECALLED: Bytes = Bytes::from_static(b"\0recalled");
+
 /// Returns the error for an attempt that would succeed, after an earlier one was refused for good.
 pub fn refused_before() -> ApiError {
     ApiError::internal(
@@ -80,7 +83,7 @@ impl Outcome for Decision {
     }
 
     fn recall(remembered: &Bytes) -> Result<Self, Refusal> {
-        Err(match *remembered == REFUSED {
+        Err(match [REFUSED, RECALLED].contains(remembered) {
             true => Refusal::api(&refused_before()),
             false => Refusal::api(&ApiError::internal("The transaction has taken effect before")),
         })
@@ -132,6 +135,7 @@ mod tests {
         hold::<WriteOutcome>("remembered write");
         hold::<Prepared>("remembered preparation");
         stator_frozen::hold_bytes(4, "remembered refusal", "value", &REFUSED);
+        stator_frozen::hold_bytes(5, "remembered recall", "value", &RECALLED);
     }
 
     #[test]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_catalog::message::Refusal;
 use stator_kit::task::boxed;
-use stator_replication::{GroupHandle, GroupId, GroupMembers, GroupStatus, NodeId, ReadError};
+use stator_replication::{
+    GroupHandle, GroupId, GroupMembers, GroupStatus, NodeId, ReadError, Work,
+};
 use stator_types::Hlc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -45,6 +47,11 @@ impl Replica {
     /// Whether a log entry may have several commands, as a round of writes needs.
     pub fn shares_entries(&self) -> bool {
         self.handle.shares_entries()
+    }
+
+    /// Returns what this replica has done since it started.
+    pub fn work(&self) -> Work {
+        self.handle.work()
     }
 
     /// Waits until the leader may have changed. Call it before checking the leader and await it afterwards, to miss no change.

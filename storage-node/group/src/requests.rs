@@ -52,6 +52,11 @@ pub fn located(id: RequestId, table: StorageId, hash: u64) -> RequestId {
     RequestId(location(table, hash) << RANDOM_BITS | random)
 }
 
+/// Returns the key whose latch stands for a request that has no single item, such as a transaction.
+pub fn latch_key(id: RequestId) -> [u8; 16] {
+    id.0.to_be_bytes()
+}
+
 /// Returns the low 16 bits of the storage id, followed by the high 24 bits of the hash.
 fn location(table: StorageId, hash: u64) -> u128 {
     u128::from((table.0 & 0xffff) << 24 | hash >> 40)

@@ -3,6 +3,7 @@
 //! ```text
 //! key                                          value
 //! 0x85 | partition id 8 | item key             LockRow: version 1, postcard
+//! 0x86 | group id 4                            the fence, a generation of coordinators: version 1, postcard
 //! 0x86 | group id 4 | record 16                RecordRow: version 1, postcard
 //! 0x87 | group id 4 | millis 8 | record 16     version 1: the record may be removed at that time
 //! ```
@@ -101,6 +102,16 @@ pub fn record_key(group: GroupId, record: u128) -> Bytes {
     let mut key = record_prefix(group);
     key.extend_from_slice(&record.to_be_bytes());
     Bytes::from(key)
+}
+
+/// Returns the key of a group's fence: the newest generation of the list of coordinators that the group has been told of.
+pub fn fence_key(group: GroupId) -> Bytes {
+    Bytes::from(record_prefix(group))
+}
+
+/// Returns the write that sets a group's fence. It needs format level 5.
+pub fn fence_write(group: GroupId, generation: u64) -> EngineWrite {
+    system(fence_key(group), Some(encode(&generation)))
 }
 
 /// Prefix of a group's records.

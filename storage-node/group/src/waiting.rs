@@ -1,62 +1,58 @@
-//! The writes that wait for the latch of their item, so that whoever gets the latch can put them into one round (ADR 0068).
+//! The requests that wait for a latch, so that whoever holds it can take them into a round (ADR 0068).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use stator_replication::GroupId;
 
-/// The group and engine key of an item, and the number of a write's arrival.
-type Position = (GroupId, Bytes, u64);
+/// The number of a latch, and that of a request's arrival.
+pub(crate) type Position = (u64, u64);
 
-/// The writes that wait for each item's latch. Each belongs to a running request, so the limit on requests bounds these queues.
+/// The queue of each latch. Each element belongs to a running request, so the limit on requests bounds the queues.
 #[derive(Debug)]
-pub struct Waiting<T> {
-    writes: Mutex<BTreeMap<Position, T>>,
+pub(crate) struct Waiting<T> {
+    requests: Mutex<BTreeMap<Position, T>>,
     arrivals: AtomicU64,
 }
 
-/// Keeps one write in its queue. Dropping it withdraws the write, unless a round has taken it.
+/// Keeps one request in its queue. Dropping it withdraws the request, unless a round has taken it.
 #[derive(Debug)]
-pub struct Ticket<'a, T> {
+pub(crate) struct Ticket<'a, T> {
     waiting: &'a Waiting<T>,
     position: Position,
 }
 
 impl<T> Default for Waiting<T> {
     fn default() -> Self {
-        Self { writes: Mutex::default(), arrivals: AtomicU64::new(0) }
+        Self { requests: Mutex::default(), arrivals: AtomicU64::new(0) }
     }
 }
 
 impl<T> Waiting<T> {
-    /// Appends a write to the queue of the item under `key`.
-    pub fn join(&self, group: GroupId, key: Bytes, write: T) -> Ticket<'_, T> {
-        let position = (group, key, self.arrivals.fetch_add(1, Ordering::Relaxed));
-        self.writes.lock().insert(position.clone(), write);
+    /// Appends a request to the queue of a latch.
+    pub(crate) fn join(&self, latch: u64, request: T) -> Ticket<'_, T> {
+        let position = (latch, self.arrivals.fetch_add(1, Ordering::Relaxed));
+        self.requests.lock().insert(position, request);
         Ticket { waiting: self, position }
     }
 
-    /// Removes the item's oldest write, if it `fits`.
-    pub fn take_if(&self, group: GroupId, key: &Bytes, fits: impl FnOnce(&T) -> bool) -> Option<T> {
-        let mut writes = self.writes.lock();
-        let of_item = (group, key.clone(), 0)..=(group, key.clone(), u64::MAX);
-        let (position, oldest) = writes.range(of_item).next()?;
-        let position = fits(oldest).then(|| position.clone())?;
-        writes.remove(&position)
+    /// Removes the oldest request of a latch that `fits`, from the position `from` on. Returns it with the position after it.
+    pub(crate) fn take(
+        &self,
+        from: Position,
+        mut fits: impl FnMut(&mut T) -> bool,
+    ) -> Option<(Position, T)> {
+        let mut requests = self.requests.lock();
+        let mut fitting =
+            requests.extract_if(from..=(from.0, u64::MAX), |_, request| fits(request));
+        fitting.next().map(|((latch, arrival), request)| ((latch, arrival + 1), request))
     }
 }
 
 impl<T> Ticket<'_, T> {
-    /// Whether no round has taken the write yet.
-    pub fn is_waiting(&self) -> bool {
-        self.waiting.writes.lock().contains_key(&self.position)
-    }
-
-    /// Takes the write out of its queue. `None` if a round has taken it.
-    pub fn withdraw(&self) -> Option<T> {
-        self.waiting.writes.lock().remove(&self.position)
+    /// Takes the request out of its queue. `None` if a round has taken it.
+    pub(crate) fn withdraw(&self) -> Option<T> {
+        self.waiting.requests.lock().remove(&self.position)
     }
 }
 
@@ -71,18 +67,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_writes_of_one_item_leave_in_order_and_only_once() {
-        let (waiting, group) = (Waiting::default(), GroupId(1));
-        let join = |group, key: &'static str, write| waiting.join(group, key.into(), write);
-        let others = [join(group, "b", 0), join(GroupId(2), "a", 0), join(group, "aa", 0)];
-        let [first, gone, third] = [1, 2, 3].map(|write| join(group, "a", write));
+    fn the_requests_of_one_latch_leave_in_order_and_only_once() {
+        let waiting = Waiting::default();
+        let others = [waiting.join(6, 0), waiting.join(8, 0)];
+        let [first, gone, _third, _fourth] = [1, 2, 3, 4].map(|request| waiting.join(7, request));
         drop(gone);
-        let take = |fits: fn(&i32) -> bool| waiting.take_if(group, &"a".into(), fits);
-        assert_eq!(take(|write| *write == 3), None, "no write overtakes another");
-        assert_eq!((take(|_| true), first.is_waiting(), first.withdraw()), (Some(1), false, None));
-        assert!(third.is_waiting());
-        assert_eq!([take(|_| true), take(|_| true)], [Some(3), None]);
+        let (next, taken) = waiting.take((7, 0), |request| *request > 1).unwrap();
+        assert_eq!(taken, 3, "a request that does not fit holds up no other");
+        let take = |from| waiting.take(from, |_| true).map(|(_, request)| request);
+        assert_eq!([take(next), take(next), take((7, 0))], [Some(4), None, Some(1)]);
+        assert_eq!(first.withdraw(), None);
         drop(others);
-        assert!(waiting.writes.lock().is_empty());
+        assert!(waiting.requests.lock().is_empty());
     }
 }

@@ -234,8 +234,12 @@ impl<'a> Churn<'a> {
             let voters = seen.groups.get(&row.group_id).map(|(_, voters)| voters);
             voters != Some(&row.voters.iter().copied().collect())
         });
-        let is_due =
-            |group: &&GroupId| state.groups.contains_key(group) && state.is_vacated(**group);
+        // The records of tokens outlast a history.
+        let is_due = |group: &&GroupId| {
+            state.groups.contains_key(group)
+                && state.is_vacated(**group)
+                && !state.keeps_tokens(**group)
+        };
         let vacated = state.ending.iter().find(is_due);
         let running = self.nodes.running();
         let behind =

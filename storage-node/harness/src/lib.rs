@@ -32,7 +32,7 @@ use stator_catalog::message::ControlOperation;
 use stator_catalog::rows::{ArchiveReaderRow, GroupRow, LastChange, group_key, table_key};
 use stator_catalog::{CatalogState, Table};
 use stator_core::change::{Change, catalog_write};
-use stator_core::options::Upkeep;
+use stator_core::options::{Spread, Upkeep};
 use stator_database::Database;
 use stator_engine::testing::Written;
 use stator_formats::FormatLevel;
@@ -40,6 +40,7 @@ use stator_items::write::{ItemWrite, WriteTexts};
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_model::value::{AttributeValue, Item};
 use stator_replication::{GroupId, NodeId, seed_randomness_of_this_thread};
+use stator_reshape::balance::{GroupChange, NewGroup};
 use stator_table::{ReturnValues, WriteAction, WriteOperation};
 use stator_volume::identity::volume::{Founding, FoundingNode};
 use tokio::time::{Instant, sleep};
@@ -76,6 +77,8 @@ pub struct Surroundings {
     pub has_addresses: bool,
     /// Whether each node has a [`SimulatedDisk`]. Otherwise no disk is ever short.
     pub has_disks: bool,
+    /// By default tables use all [`GROUPS`], so that tests cover transactions and moves across groups.
+    pub spread: Spread,
     pub guarding: Guarding,
     pub region: &'static str,
     /// Of all clocks of the cluster.
@@ -93,6 +96,7 @@ impl Default for Surroundings {
             has_real_timing: false,
             has_addresses: false,
             has_disks: false,
+            spread: Spread::Evenly,
             guarding: Guarding::Off,
             region: "us-east-1",
             clock_ahead: Duration::ZERO,
@@ -356,8 +360,8 @@ pub fn write(table: &Arc<Table>, pk: &str, texts: Option<&[(&str, &str)]>) -> It
     ItemWrite { table: Arc::clone(table), key, operation, texts: WriteTexts::default() }
 }
 
-/// Has the leader of the meta group add a group as if all were busy. Nothing happens if it refuses.
+/// Has the leader of the meta group add a group as if other nodes had room. Nothing happens if it refuses.
 pub async fn ask_for_group(meta: &Database, state: &CatalogState) {
-    *meta.reshape.wants_group_beside.lock() = Some(state.groups.len());
+    meta.reshape.want(state, Some(GroupChange::Add(NewGroup::OnLightNodes)));
     let _added = meta.membership.add_group_if_wanted(state).await;
 }

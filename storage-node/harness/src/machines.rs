@@ -461,7 +461,7 @@ impl TestNodes {
             index_wait: Duration::ZERO,
             keys: self.key_source(node_id),
             // The tables of simulations are small, and their encryption must take many steps.
-            upkeep: Upkeep { sweep_step_items: 1, ..site.upkeep },
+            upkeep: Upkeep { sweep_step_items: 1, spread: site.surroundings.spread, ..site.upkeep },
             newest_level: FormatLevel::NEWEST,
             backup_store: Some(self.store.clone()),
             backup_store_problem: None,

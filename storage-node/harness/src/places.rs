@@ -203,7 +203,7 @@ impl TestNodes {
             peers: place.peers.keys().cloned().collect(),
             region: self.site.founding.region.clone(),
             account_id: self.site.founding.account_id.clone(),
-            groups: 3,
+            groups: Some(3),
             newest_level: FormatLevel::NEWEST,
             founding_level: FormatLevel::NEWEST,
             addresses: addresses.book.clone(),

@@ -253,14 +253,13 @@ impl GroupHandle {
     /// # Cancel safety
     /// Nothing is lost by dropping the future.
     pub fn leadership_changed(&self) -> impl Future<Output = ()> + use<> {
-        let mut servers = self.inner.raft.server_metrics();
+        let mut roles = self.inner.progress.roles();
         let mut term = self.inner.progress.applied_term();
-        drop(servers.borrow_and_update());
         term.mark_unchanged();
         async move {
             tokio::select! {
                 biased;
-                _ = servers.changed() => {}
+                _ = roles.changed() => {}
                 _ = term.changed() => {}
             }
         }

@@ -37,6 +37,7 @@ mod snapshot;
 mod state;
 mod state_machine;
 mod ticker;
+mod work;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -63,6 +64,7 @@ pub use self::runtime::seed_randomness_of_this_thread;
 pub use self::state::digest::{Piece, PieceStart, Sight};
 pub use self::state::request_index::RecentRequests;
 pub use self::ticker::Ticker;
+pub use self::work::{FILL_MAX, Work};
 
 use bytes::Bytes;
 use stator_engine::{Engine, EngineError, EngineSnapshot, Keyspace};

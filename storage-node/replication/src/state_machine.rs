@@ -160,6 +160,27 @@ impl StateMachine {
         Ok(())
     }
 
+    async fn apply_entries<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
+    {
+        self.settle().await?;
+        let mut staged = Staged::default();
+        while let Some(item) = entries.next().await {
+            let (entry, responder) = item?;
+            let position = from_log_id(&entry.log_id);
+            let reply = self.stage(&mut staged, position, entry.payload)?;
+            staged.replies.extend(responder.map(|responder| (responder, reply)));
+            if self.meetings.staged(position.log_index)
+                || staged.batch.writes().len() >= BATCH_ROWS_MAX
+                || staged.size_bytes >= BATCH_SIZE_BYTES_MAX
+            {
+                self.commit(&mut staged).await?;
+            }
+        }
+        self.commit(&mut staged).await
+    }
+
     /// Decides one entry and stages what it writes.
     fn stage(
         &mut self,
@@ -316,25 +337,12 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.state.applied.map(to_log_id), Self::stored_membership(&self.state)?))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        self.settle().await?;
-        let mut staged = Staged::default();
-        while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
-            let position = from_log_id(&entry.log_id);
-            let reply = self.stage(&mut staged, position, entry.payload)?;
-            staged.replies.extend(responder.map(|responder| (responder, reply)));
-            if self.meetings.staged(position.log_index)
-                || staged.batch.writes().len() >= BATCH_ROWS_MAX
-                || staged.size_bytes >= BATCH_SIZE_BYTES_MAX
-            {
-                self.commit(&mut staged).await?;
-            }
-        }
-        self.commit(&mut staged).await
+        let progress = Arc::clone(&self.progress);
+        progress.work.time_apply(self.apply_entries(entries)).await
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {

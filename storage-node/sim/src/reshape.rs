@@ -6,5 +6,6 @@ mod clients;
 mod encryption;
 mod endings;
 mod history;
+mod need;
 mod side_by_side;
 mod steps;

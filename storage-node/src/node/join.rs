@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prometheus_client::registry::Registry;
+use stator_core::options::{Spread, Upkeep};
 use stator_database::{Database, DatabaseMetrics, DatabaseOptions};
 use stator_engine::Engine;
 use stator_global::RegionTransport;
@@ -317,7 +318,10 @@ impl Joining {
             index_wait: self.options.index_wait,
             vector_cache_bytes: self.options.engine.vector_cache_bytes(),
             keys: Arc::clone(&self.options.keys),
-            upkeep: self.options.upkeep,
+            upkeep: Upkeep {
+                spread: self.options.groups.map_or(Spread::AsNeeded, |_| Spread::Evenly),
+                ..self.options.upkeep
+            },
             newest_level: self.options.newest_level,
             backup_store,
             backup_store_problem,

@@ -60,8 +60,8 @@ pub struct NodeOptions {
     pub regions: Regions,
     /// With [`Regions::Every`]: callers of all Regions get the node's own tables.
     pub shared_db: bool,
-    /// The number of data groups of a new cluster.
-    pub groups: u32,
+    /// The number of data groups of a new cluster, which tables then use evenly. With `None`, groups follow need.
+    pub groups: Option<u32>,
     /// Lists the administrators. Without it, anybody is one.
     pub credentials_file: Option<PathBuf>,
     /// TLS towards clients, identity providers and the audit log.

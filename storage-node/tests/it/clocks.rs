@@ -63,7 +63,7 @@ impl Member {
             newest_level: FormatLevel::NEWEST,
             region: "us-east-1".to_owned(),
             account_id: "000000000000".to_owned(),
-            groups: 6,
+            groups: Some(6),
             regions: Regions::Own,
             shared_db: false,
             access: Default::default(),

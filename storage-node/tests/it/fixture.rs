@@ -72,8 +72,8 @@ async fn the_volume_of_commit_008d308_opens_whole() {
     compare(&changed, &contents::read(&client, node.api).await);
 
     let (raised, said) = raise_by_command(node.api, &[]);
-    assert!(raised && said.contains("writes formats of level 4"), "{said}");
-    assert_eq!(volume_level(&volume), 4);
+    assert!(raised && said.contains("writes formats of level 5"), "{said}");
+    assert_eq!(volume_level(&volume), 5);
     compare(&changed, &contents::read(&client, node.api).await);
     eventually("converted", || async { !volume.join("engine/keyspaces").exists() }).await;
     compare(&changed, &contents::read(&client, node.api).await);

@@ -24,7 +24,7 @@ async fn a_new_directory_begins_with_the_newest_level_and_older_programs_refuse_
 
     let older = dev_of_release(dir.path().to_owned(), FormatLevel::FIRST);
     let refused = Node::start(older, seams()).await.err().unwrap().to_string();
-    assert!(refused.contains("the volume is at format level 4"), "{refused}");
+    assert!(refused.contains("the volume is at format level 5"), "{refused}");
     node.start();
     node.wait_ready(&client).await;
 }
@@ -56,12 +56,12 @@ async fn the_command_raises_the_tables_of_every_region() {
     assert_eq!(levels, [1, 1, 1]);
 
     let (raised, said) = raise_by_command(node.api, &[]);
-    assert!(raised && said.contains("writes formats of level 4"), "{said}");
+    assert!(raised && said.contains("writes formats of level 5"), "{said}");
     let levels = [volume_level(dir.path()), level_of("eu-west-1"), level_of("sa-east-1")];
-    assert_eq!(levels, [4, 4, 4]);
+    assert_eq!(levels, [5, 5, 5]);
     // Nobody has used this Region since the node started.
     assert_eq!(level_of("ap-south-1"), 1);
     assert_eq!(tables("ap-south-1").await, json!(["ap-south-1"]));
-    assert_eq!(level_of("ap-south-1"), 4);
+    assert_eq!(level_of("ap-south-1"), 5);
     assert_eq!(tables("us-east-1").await, json!(["us-east-1"]));
 }

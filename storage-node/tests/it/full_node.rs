@@ -1,5 +1,6 @@
 //! Three nodes, of which one has a small disk (ADR 0065). The other two must go on, and the third must recover unaided.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -95,6 +96,32 @@ impl Rig {
                 && voters.all(|voter| voter["lagEntries"] == 0)
         })
         .await;
+    }
+
+    /// Returns the bytes of the table in its largest group, or `u64::MAX` while a partition changes or has no size.
+    async fn largest_group_bytes(&self) -> u64 {
+        let path = format!("/v1/tables/{TABLE}/partitions");
+        let report = self.client.admin(self.cluster.nodes[0].admin, "GET", &path).await;
+        let Some(report) = report.filter(|report| report["changes"].is_null()) else {
+            return u64::MAX;
+        };
+        let mut groups = BTreeMap::<_, u64>::new();
+        for partition in report["partitions"].as_array().unwrap() {
+            let Some(bytes) = partition["sizeBytes"].as_u64() else { return u64::MAX };
+            *groups.entry(partition["group"].as_u64()).or_default() += bytes;
+        }
+        groups.into_values().max().unwrap()
+    }
+
+    /// Returns the use of the third disk, once it has not fallen for some seconds.
+    async fn settled_use_mib(&self, disk_mib: u32) -> u64 {
+        loop {
+            let before = self.disk.free_mib();
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            if self.disk.free_mib() <= before {
+                return u64::from(disk_mib) - self.disk.free_mib();
+            }
+        }
     }
 
     async fn has_two_voters_somewhere(&self) -> bool {
@@ -284,4 +311,40 @@ async fn a_node_that_returns_to_overwritten_items_needs_space_for_one_snapshot()
     assert!(!metrics.contains("stator_snapshots_installed_total 0"), "the log has sufficed");
     rig.wait_recovered().await;
     rig.check_third_has(items, LARGE_BYTES + 3).await;
+}
+
+/// The node returns after the others have purged the entries that it lacks, so it needs a snapshot of each group (ADR 0098).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "cargo xtask test --long"]
+async fn a_node_returns_to_disks_that_are_seventy_percent_full() {
+    const DISK_MIB: u32 = 1_024;
+    let disks = [(); 3].map(|()| SmallDisk::new(DISK_MIB));
+    let volumes = disks.each_ref().map(|disk| disk.seen_from_outside().join("volume"));
+    volumes.iter().for_each(|volume| std::fs::create_dir(volume).unwrap());
+    let (cluster, client) =
+        Cluster::start_with_default_groups(3, &volumes).ready_with_orders().await;
+    let [_first, _second, disk] = disks;
+    let mut rig = Rig { cluster, client, disk };
+    let mut count = 0;
+    // Moves leave garbage behind, so the items themselves must fill over half of the disk.
+    while count * LARGE_BYTES < 550 << 20
+        || rig.settled_use_mib(DISK_MIB).await < u64::from(DISK_MIB) * 7 / 10
+    {
+        rig.write(TABLE, count..count + 200, LARGE_BYTES).await;
+        count += 200;
+        eventually("spread", || async {
+            rig.largest_group_bytes().await <= (u64::from(DISK_MIB) << 20) / 5
+        })
+        .await;
+    }
+    rig.cluster.nodes[2].kill();
+    for round in 1..=2 {
+        rig.write(TABLE, 0..200, LARGE_BYTES - round).await;
+    }
+    rig.cluster.nodes[2].start();
+    rig.wait_recovered().await;
+    let metrics = rig.client.get(rig.cluster.nodes[2].ops, "/metrics").await.unwrap().1;
+    assert!(!metrics.contains("stator_snapshots_installed_total 0\n"), "the log was enough");
+    rig.check_third_has(0..200, LARGE_BYTES - 2).await;
+    rig.check_third_has(count - 50..count, LARGE_BYTES).await;
 }

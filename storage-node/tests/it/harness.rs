@@ -375,6 +375,9 @@ impl Client {
     }
 }
 
+/// Spreads each table over several groups, so that tests cover transactions across them.
+const SEVERAL_GROUPS: &str = "--groups=6";
+
 /// `serve` processes on loopback, without TLS unless told otherwise.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Process>,
@@ -417,10 +420,20 @@ impl Cluster {
     pub(crate) fn start_with_last_on(volume: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(volume, dir.path().join("node-2")).unwrap();
-        Self::start_in(dir, 3, |_| vec!["--insecure".to_owned()])
+        Self::start_in(dir, 3, |_| vec!["--insecure".to_owned(), SEVERAL_GROUPS.to_owned()])
+    }
+
+    /// Nodes with default settings, and so with the groups that they need. The first ones keep their data in `volumes`.
+    pub(crate) fn start_with_default_groups(count: usize, volumes: &[PathBuf]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        for (at, volume) in volumes.iter().enumerate() {
+            std::os::unix::fs::symlink(volume, dir.path().join(format!("node-{at}"))).unwrap();
+        }
+        Self::start_in(dir, count, |_| vec!["--insecure".to_owned()])
     }
 
     fn start_with(count: usize, flags: impl Fn(usize) -> Vec<String>) -> Self {
+        let flags = |at| [flags(at), vec![SEVERAL_GROUPS.to_owned()]].concat();
         Self::start_in(tempfile::tempdir().unwrap(), count, flags)
     }
 

@@ -35,7 +35,7 @@ pub(super) async fn start() -> Node {
         newest_level: FormatLevel::NEWEST,
         region: "us-east-1".to_owned(),
         account_id: "000000000000".to_owned(),
-        groups: 2,
+        groups: Some(2),
         regions: stator_storage_node::node::Regions::Own,
         shared_db: false,
         credentials_file: None,

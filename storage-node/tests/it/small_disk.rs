@@ -106,7 +106,7 @@ impl SmallDisk {
         file.set_len(file.metadata().unwrap().len() - (mib << 20)).unwrap();
     }
 
-    fn free_mib(&self) -> u64 {
+    pub(crate) fn free_mib(&self) -> u64 {
         let disk = rustix::fs::statvfs(self.seen_from_outside()).unwrap();
         (disk.f_bavail * disk.f_frsize) >> 20
     }

@@ -64,7 +64,9 @@ fn check_spread(status: &ClusterStatus, names: &BTreeSet<String>) -> Result<()> 
         let is_whole = group.leader.is_some() && !group.under_replicated;
         let is_placed = voters.len() == wanted && voters.is_subset(names);
         ensure!(is_whole && is_placed, "a group is {group:?}");
-        voters.into_iter().for_each(|voter| *copies.entry(voter).or_default() += 1);
+        // Placement does not count the meta group.
+        let count = usize::from(group.group_id != 0);
+        voters.into_iter().for_each(|voter| *copies.entry(voter).or_default() += count);
     }
     let (least, most) = (copies.values().min(), copies.values().max());
     ensure!(most.copied() <= least.map(|least| least + 1), "the copies are {copies:?}");

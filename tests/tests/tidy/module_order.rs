@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
-const REPLICATION: &str = "planted ticker levels rpc ids entry metrics blocking runtime gate check_quorum state snapshot raft log \
+const REPLICATION: &str = "planted ticker work levels rpc ids entry metrics blocking runtime gate check_quorum state snapshot raft log \
     peers::wire peers::prober resources state::sweep state_machine read_lease peers group node";
 
 const CLI: &str = "cli/stator/src";

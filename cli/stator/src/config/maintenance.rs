@@ -46,6 +46,11 @@ pub enum MaintenanceCommand {
     },
     /// Remove old records from the stream of a table, to free disk space. Names the readers that lose records first.
     TrimStream(TrimStreamOptions),
+    /// Move a table's partitions into as few groups as their nodes need, which makes its writes cheaper. This copies its items.
+    Pack {
+        /// The table.
+        table: String,
+    },
     /// Check the backup store, or recover from its loss.
     #[command(subcommand)]
     BackupStore(BackupStoreCommand),

@@ -47,6 +47,7 @@ pub(super) enum Permission {
     ManageBackupStore,
     ManageKeys,
     TrimStream,
+    PackTable,
     /// For requests that no handler takes.
     Other,
 }
@@ -68,6 +69,7 @@ impl Permission {
             Self::ManageBackupStore => "stator-admin:ManageBackupStore",
             Self::ManageKeys => "stator-admin:ManageKeys",
             Self::TrimStream => "stator-admin:TrimStream",
+            Self::PackTable => "stator-admin:PackTable",
             Self::Other => "stator-admin:Other",
         }
     }

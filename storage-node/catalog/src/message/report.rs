@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use stator_admin_api::{BackupStoreStatus, GroupStatus, MoveStatus, NodeStatus};
 use stator_keys::MasterKeyId;
-use stator_replication::{GroupId, NodeId};
+use stator_replication::{GroupId, NodeId, Work};
 
 use super::finality::ClockReading;
 
@@ -55,6 +55,20 @@ pub struct NodeReport {
     pub backups: Option<BackupStoreStatus>,
     /// How far the node is in a planned stop. Release 0.5 does not report it.
     pub stop: StopPhase,
+    /// How busy it has been. Release 0.5 does not report it.
+    pub load: Option<NodeLoad>,
+}
+
+/// Counters since a node's start. The difference of two reports shows how busy the node was between them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeLoad {
+    /// The time since the start.
+    pub uptime_micros: u64,
+    /// For how much of that time the runtime's workers were busy, on average.
+    pub busy_micros: u64,
+    /// The work of the groups that the node leads.
+    pub led: BTreeMap<GroupId, Work>,
 }
 
 /// How far a node is in a planned stop.

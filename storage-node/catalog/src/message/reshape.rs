@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_replication::{GroupId, PartitionId, RequestId};
 use stator_table::change_log::ChangePosition;
+use stator_table::keys::StorageId;
 
 /// A request to the leader of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -40,6 +41,8 @@ pub enum ReshapeAsk {
     /// To the group of the successor: remember that these requests took effect, each with its
     /// outcome. Release 0.5 refuses it.
     Remember(ReshapeName, Vec<(RequestId, Bytes)>),
+    /// To the meta group: pack this table, and answer `Done` or `NotYet`. Release 0.5 refuses it.
+    Pack(StorageId),
 }
 
 /// Asks a migration target which items it has in a range.

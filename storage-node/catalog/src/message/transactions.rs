@@ -40,6 +40,8 @@ pub enum TransactionRequest {
         /// Time left for the request.
         deadline_millis: u32,
     },
+    /// Give up the tokens that a newer list of coordinators gives to others. Since format level 5.
+    Recall(RecallMessage),
 }
 
 /// The answer to a [`TransactionRequest`].
@@ -57,6 +59,43 @@ pub enum TransactionAnswer {
     Versions(Vec<Version>),
     /// To `OldestLock`. `None` if the group has no locks.
     OldestLock(Option<u64>),
+    /// To `Recall`.
+    Recalled(Recalled),
+}
+
+/// Tells a former coordinator of tokens that the list has changed (ADR 0099).
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct RecallMessage {
+    /// The former coordinator.
+    pub group: GroupId,
+    /// The generation of the new list.
+    pub generation: u64,
+    /// The transaction that the sender is about to run, if any.
+    pub call: Option<RecalledCall>,
+    /// Time left for the request.
+    pub deadline_millis: u32,
+}
+
+/// A transaction whose token another group has coordinated until now. The fields are those of its [`RunMessage`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct RecalledCall {
+    /// See [`RunMessage::record`].
+    pub record: u128,
+    /// See [`RunMessage::fingerprint`].
+    pub fingerprint: u128,
+    /// See [`RunMessage::call_id`].
+    pub call_id: RequestId,
+}
+
+/// What a former coordinator knows of a transaction.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Recalled {
+    /// Nothing, and it will not run it.
+    Nothing,
+    /// The record of the token, as the group stores it.
+    Record(Bytes),
+    /// It has no record, but has given the call a final answer.
+    Answered,
 }
 
 /// A whole transaction, for its coordinator.
@@ -77,6 +116,11 @@ pub struct RunMessage {
 }
 
 impl RunMessage {
+    /// Whether a token, or the name of an SDK's call, has chosen the record and its coordinator.
+    pub fn has_token(&self) -> bool {
+        self.record != self.request_id.0
+    }
+
     /// Returns the id under which the coordinator's group logs the decision. Unlike `request_id`,
     /// it is the same in all attempts of an SDK. It travels in a field that release 0.5 leaves zero.
     pub fn call_id(&self) -> RequestId {

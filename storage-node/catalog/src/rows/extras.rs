@@ -271,6 +271,7 @@ mod tests {
         stator_frozen::hold::<Layout>(2, "table row layout", to_bytes, from_bytes);
         crate::frozen::hold_row::<super::super::FormingRow>(2);
         crate::frozen::hold_row::<super::super::EndingRow>(2);
+        crate::frozen::hold_row::<super::super::CoordinatorsRow>(5);
     }
 
     #[test]

@@ -17,6 +17,9 @@ pub const FORMING_KEY: &[u8] = &[0x11];
 /// Prefix of [`EndingRow`]s.
 pub const ENDING_PREFIX: &[u8] = &[0x12];
 
+/// Key of the [`CoordinatorsRow`].
+pub const COORDINATORS_KEY: &[u8] = &[0x15];
+
 /// Key of an [`EndingRow`].
 pub fn ending_key(group_id: GroupId) -> Bytes {
     [ENDING_PREFIX, &group_id.0.to_be_bytes()].concat().into()
@@ -132,6 +135,21 @@ pub struct EndingRow {
 
 impl Row for EndingRow {
     const KIND: &'static str = "ending group";
+}
+
+/// The groups that coordinate transactions with a token (ADR 0099). Without this row, the founding groups do. Since format level 5.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CoordinatorsRow {
+    /// Counts the changes of `groups`.
+    pub generation: u64,
+    /// In the order of their ids. Never empty.
+    pub groups: Vec<GroupId>,
+    /// The groups of the generation before, for as long as they may have the record of a token.
+    pub former: Vec<GroupId>,
+}
+
+impl Row for CoordinatorsRow {
+    const KIND: &'static str = "coordinators";
 }
 
 impl ReshapeRow {

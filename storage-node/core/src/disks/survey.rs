@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use stator_admin_api::DiskStatus;
+use stator_catalog::message::report::NodeLoad;
 use stator_replication::{GroupId, NodeId};
 use stator_volume::disk::margin_bytes;
 
@@ -16,6 +17,8 @@ pub struct Survey {
     pub peers: BTreeMap<NodeId, PeerDisk>,
     /// The replicas, also of this node, that cannot serve or that lack committed entries.
     pub behind: BTreeSet<(GroupId, NodeId)>,
+    /// The load of the other nodes that are ready and report one.
+    pub loads: BTreeMap<NodeId, NodeLoad>,
 }
 
 /// The disk of another node.
@@ -123,6 +126,7 @@ mod tests {
         Survey {
             peers: (2..).map(NodeId).zip(free.iter().map(peer)).collect(),
             behind: behind.iter().map(|node| (GROUP.0, NodeId(*node))).collect(),
+            loads: BTreeMap::new(),
         }
     }
 

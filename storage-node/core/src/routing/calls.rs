@@ -16,7 +16,7 @@ use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeMessage};
 use stator_catalog::message::store::StoreMessage;
 use stator_catalog::message::transactions::{
     FinishMessage, Outcome, OutcomeMessage, PrepareMessage, Prepared, ReadVersionsMessage,
-    TransactionAnswer, TransactionRequest, Version,
+    RecallMessage, Recalled, TransactionAnswer, TransactionRequest, Version,
 };
 use stator_catalog::message::{
     BackfillMessage, BackfillProgress, ControlMessage, DataAnswer, DataRequest, IndexBatch,
@@ -166,6 +166,11 @@ calls! { |call, deadline_millis|
         to: call.group,
         send: DataRequest::Transaction(TransactionRequest::Read(Self { deadline_millis, ..call.clone() })),
         take: DataAnswer::Transaction(TransactionAnswer::Versions(all)) if all.len() == call.keys.len() => all,
+    }
+    RecallMessage -> Recalled {
+        to: call.group,
+        send: DataRequest::Transaction(TransactionRequest::Recall(Self { deadline_millis, ..*call })),
+        take: DataAnswer::Transaction(TransactionAnswer::Recalled(recalled)) => recalled,
     }
     OldestLock -> Option<u64> {
         to: call.0,

@@ -19,6 +19,7 @@ use stator_group::changes::Changes;
 use stator_group::faults::{self, Fault};
 use stator_group::leader::LogTarget;
 use stator_group::outcome::REFUSED;
+use stator_group::requests::latch_key;
 use stator_kit::task::boxed;
 use stator_model::error::{ApiError, CancellationCode, ErrorCode};
 use stator_replication::{GroupId, RequestId};
@@ -178,8 +179,9 @@ impl Cluster {
         let latch: Box<dyn Send> = match &message.item {
             Some((_, key)) => Box::new(local.latch(key, deadline).await?),
             None if message.group == GroupId::META => Box::new(self.latch_catalog(deadline).await?),
-            // Of a transaction's decision and this entry, replicas apply only the first.
-            None => Box::new(()),
+            // Of a transaction's decision and this entry, replicas apply only the first. The latch
+            // keeps a decision that they would skip out of a round.
+            None => Box::new(local.latch(&latch_key(message.request_id), deadline).await?),
         };
         let grant = self.grant_space_for_requests(message.group);
         local.lead()?.finalize(message, latch, grant, deadline).await

@@ -84,6 +84,7 @@ impl Catalog {
             now_millis: NOW,
             table_id: 42,
             groups: &[GroupId(1), GroupId(2), GroupId(3)],
+            home: None,
             unsupported_settings: self.unsupported_settings,
             is_alone: true,
             sizes: &Sizes::EMPTY,

@@ -1,7 +1,9 @@
-//! Several writes of one item in one log entry, each evaluated on the result of the one before (ADR 0068).
+//! Several writes and transactions in one log entry, each evaluated on the results of those before it (ADR 0068).
 //!
-//! A [`Round`] exists only while one task holds the item's latch and does not yield. It ends as a [`Proof`], without which no write of
+//! A [`Round`] exists only while one task holds the latches of its items and does not yield. It ends as a [`Proof`], without which no write of
 //! the round can be answered. Its entry is applied as a whole or not at all.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -18,7 +20,10 @@ use crate::latch::Latch;
 use crate::outcome::Outcome;
 use crate::partition::ItemRows;
 
-/// The writes of one item that the leader has evaluated and not yet proposed.
+/// A round ends when it has read this much, which bounds the work of requests that change nothing.
+const READ_BYTES_MAX: usize = 4 * ENTRY_SIZE_BYTES_MAX;
+
+/// The requests that the leader has evaluated and not yet proposed.
 pub struct Round<'a> {
     leader: &'a Leader,
     /// The changes in their order, each with the answer to remember.
@@ -26,6 +31,9 @@ pub struct Round<'a> {
     /// All requests of the round, also those that change nothing.
     requests: Vec<RequestId>,
     size_bytes: usize,
+    read_bytes: AtomicUsize,
+    /// See [`Self::hold`].
+    held: Vec<Box<dyn Send + Sync>>,
 }
 
 /// Shows the writes of a round that all they have seen is committed. Clones wait for the same entry.
@@ -37,27 +45,30 @@ pub struct Proof {
 }
 
 impl Leader {
-    /// Begins a round. The caller holds the latch of its item, and has checked [`Replica::shares_entries`](crate::replica::Replica::shares_entries).
-    pub fn round(&self) -> Round<'_> {
-        Round { leader: self, entries: Vec::new(), requests: Vec::new(), size_bytes: 0 }
+    pub(super) fn round(&self) -> Round<'_> {
+        let (entries, requests, size_bytes, read_bytes, held) = Default::default();
+        Round { leader: self, entries, requests, size_bytes, read_bytes, held }
     }
 }
 
 impl Round<'_> {
-    /// Whether the round may take this request.
-    ///
-    /// A retry never joins its first attempt. Replicas would skip it, but apply the writes that were evaluated on it.
-    pub fn admits(&self, request_id: RequestId) -> bool {
-        let is_retry = self.requests.contains(&request_id) && !faults::has(Fault::RetryInSameRound);
-        !is_retry
+    /// Whether the round may take another request. Below format level 4 an entry has only one.
+    pub(super) fn has_capacity(&self) -> bool {
+        self.leader.local.replica.shares_entries()
             && self.requests.len() < ENTRY_COMMANDS_MAX
             && self.size_bytes < ENTRY_SIZE_BYTES_MAX
+            && self.read_bytes.load(Ordering::Relaxed) < READ_BYTES_MAX
     }
 
-    /// Counts a request towards the round's limits. `read_bytes` bounds the work of requests that change nothing.
-    pub fn count(&mut self, request_id: RequestId, read_bytes: usize) {
+    /// Whether the round has another attempt of this request.
+    ///
+    /// A retry must not join its first attempt. Replicas would skip it, but apply the writes that were evaluated on it.
+    pub(super) fn has_attempt_of(&self, request_id: RequestId) -> bool {
+        self.requests.contains(&request_id) && !faults::has(Fault::RetryInSameRound)
+    }
+
+    pub(super) fn count(&mut self, request_id: RequestId) {
         self.requests.push(request_id);
-        self.size_bytes += read_bytes;
     }
 
     /// Adds a change, which the later writes of the round see. The group must not remember its request ([`Leader::repeated`]).
@@ -76,17 +87,23 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Returns what the round's changes add to the item's collection.
+    /// Returns what the round's changes add to item collections.
     pub fn growths(&self) -> impl Iterator<Item = &Growth> {
         self.entries.iter().flat_map(|(entry, _)| &entry.changes.growths)
     }
 
-    /// Proposes the changes as one entry, which keeps `latch` until it is settled. Without changes, the latch is free at once.
+    /// Keeps `guard` until the round's entry is settled. It is dropped before the latches.
+    pub fn hold(&mut self, guard: impl Send + Sync + 'static) {
+        self.held.push(Box::new(guard));
+    }
+
+    /// Proposes the changes as one entry, which keeps `latches` until it is settled. Without changes, they are free at once.
     ///
     /// Raft is not asked to take the entry again after `deadline`.
-    pub fn log(self, latch: Latch, deadline: Instant) -> Proof {
-        let Self { leader, entries, .. } = self;
-        let entry = (!entries.is_empty()).then(|| leader.log_together(entries, latch, deadline));
+    pub(super) fn log(self, latches: Vec<Latch>, deadline: Instant) -> Proof {
+        let Self { leader, entries, held, .. } = self;
+        let held = (held, latches);
+        let entry = (!entries.is_empty()).then(|| leader.log_together(entries, held, deadline));
         Proof { leader: leader.clone(), entry: entry.map(|entry| entry.shared()) }
     }
 }
@@ -94,10 +111,13 @@ impl Round<'_> {
 impl ItemRows for Round<'_> {
     fn item_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let mut writes = self.entries.iter().flat_map(|(entry, _)| &entry.changes.writes);
-        match writes.rfind(|write| write.keyspace == Keyspace::Items && write.key == key) {
-            Some(write) if !faults::has(Fault::RoundNotRead) => Ok(write.value.clone()),
-            _ => self.leader.engine().item_row(key),
-        }
+        let row = match writes.rfind(|write| write.keyspace == Keyspace::Items && write.key == key)
+        {
+            Some(write) if !faults::has(Fault::RoundNotRead) => write.value.clone(),
+            _ => self.leader.engine().item_row(key)?,
+        };
+        self.read_bytes.fetch_add(row.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+        Ok(row)
     }
 }
 

@@ -7,6 +7,8 @@
 
 use std::collections::VecDeque;
 
+use crate::work::FILL_MAX;
+
 /// The most commands of one log entry. The row that remembers their requests has about a kilobyte.
 pub const ENTRY_COMMANDS_MAX: usize = 32;
 /// The most bytes of one log entry, which a slow link carries within a second. A larger proposal has an entry of its own.
@@ -102,6 +104,17 @@ impl<T: Queued> Proposals<T> {
         entry
     }
 
+    /// Returns how full `entry` is, which was just taken. It is full if it has left a command behind.
+    pub(super) fn fill_of(&self, entry: &[T]) -> u64 {
+        if !self.waiting.is_empty() {
+            return FILL_MAX;
+        }
+        let share = |of: fn(&T) -> usize, limit: usize| {
+            entry.iter().map(of).sum::<usize>().min(limit) as u64 * FILL_MAX / limit as u64
+        };
+        share(T::commands, ENTRY_COMMANDS_MAX).max(share(T::size_bytes, ENTRY_SIZE_BYTES_MAX))
+    }
+
     /// Notes that an entry has its outcome. `commands` is the number of commands in that entry.
     pub(super) fn settled(&mut self, commands: usize) {
         self.expected = (self.in_flight + self.waiting.len()).min(EXPECTED_MAX);
@@ -164,6 +177,19 @@ mod tests {
     fn push(queue: &mut Proposals<(u64, usize)>, count: usize) -> Next {
         (0..count).for_each(|_| queue.push((1, 100)));
         queue.next(true)
+    }
+
+    #[test]
+    fn an_entry_is_full_by_its_commands_or_its_bytes() {
+        let fill = |commands: &[(u64, usize)]| {
+            let mut queue = Proposals::default();
+            commands.iter().for_each(|command| queue.push(*command));
+            let entry = queue.take(true);
+            queue.fill_of(&entry)
+        };
+        assert_eq!([fill(&[(1, 1); 8]), fill(&[(1, 1); 32])], [250, FILL_MAX]);
+        assert_eq!([fill(&[(1, 32 << 10)]), fill(&[(1, 400 << 10)])], [500, FILL_MAX]);
+        assert_eq!(fill(&[(1, 40 << 10); 2]), FILL_MAX);
     }
 
     #[test]

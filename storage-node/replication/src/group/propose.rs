@@ -22,7 +22,7 @@ use super::{GroupHandle, Inner};
 use crate::LogCommand;
 use crate::ids::NodeId;
 use crate::raft::{Command, RaftLeaderTerm, Reply, Types};
-use crate::{Applied, ProposeError};
+use crate::{Applied, ProposeError, Work};
 
 /// The pause before a proposal is tried again that a leader refused. A new leader's lease arrives within one round trip
 /// and one sync.
@@ -68,6 +68,12 @@ impl GroupHandle {
     #[must_use]
     pub fn has_counters(&self) -> bool {
         self.inner.levels.has_counters()
+    }
+
+    /// Returns what this replica has done since it started.
+    #[must_use]
+    pub fn work(&self) -> Work {
+        self.inner.progress.work.read()
     }
 
     /// Writes a command to the group's log, and waits until this node has applied it or until `deadline`.
@@ -222,7 +228,9 @@ impl Inner {
                 while proposals.next(may_share) == Next::Send
                     || std::mem::take(&mut is_overdue) && proposals.next(may_share) != Next::Nothing
                 {
-                    in_flight.push(self.run_entry(proposals.take(may_share)));
+                    let entry = proposals.take(may_share);
+                    self.progress.work.note_entry(proposals.fill_of(&entry));
+                    in_flight.push(self.run_entry(entry));
                     (since, is_overdue) = (Instant::now(), false);
                 }
                 match proposals.next(may_share) {

@@ -42,7 +42,7 @@ pub(crate) fn watch_start(raft: &Raft, progress: &Arc<Progress>, owner: &TaskOwn
     });
 }
 
-/// Counts leader changes, and records when the vote changes. When the group fails, the node fails, too.
+/// Counts leader changes, records when the vote changes, and announces each change of roles. When the group fails, the node fails, too.
 pub(crate) fn watch_group(
     group: GroupId,
     raft: &Raft,
@@ -50,18 +50,22 @@ pub(crate) fn watch_group(
     progress: &Arc<Progress>,
     resources: &Resources,
 ) {
-    // These metrics change only with leaders; the others change with every entry.
+    // These metrics have the time of the last contact with the leader, so on a follower they change with every append.
     let (mut servers, state) = (raft.server_metrics(), raft.metrics());
     let owner = &resources.owner;
     let (metrics, log, token) = (resources.metrics.clone(), log.clone(), owner.token());
     let (failures, progress) = (owner.clone(), progress.clone());
     owner.spawn("watch group", async move {
-        let (mut leader, mut vote) = (None, None);
+        let (mut leader, mut vote, mut roles) = (None, None, None);
         loop {
-            let (now, voted) = {
+            let seen @ (now, voted, ..) = {
                 let servers = servers.borrow_and_update();
-                (servers.current_leader, servers.vote)
+                let members = *servers.membership_config.log_id();
+                (servers.current_leader, servers.vote, servers.state, members)
             };
+            if roles.replace(seen) != Some(seen) {
+                progress.note_roles();
+            }
             if vote.replace(voted) != Some(voted) {
                 progress.note_vote();
             }
@@ -76,6 +80,7 @@ pub(crate) fn watch_group(
                 changed = servers.changed() => if changed.is_err() { break },
             }
         }
+        progress.note_roles();
         // A group that stops says why before it drops its metrics.
         let failed = state.borrow_watched().running_state.clone().err();
         if let Some(error) = failed

@@ -17,6 +17,7 @@ use super::lag::Lag;
 use super::request_index::RequestIndex;
 use super::rows::AppliedState;
 use crate::entry::LogPosition;
+use crate::work::WorkCounters;
 
 /// How far a group has been applied on this node, and the clock that follows from it.
 pub(crate) struct Progress {
@@ -24,6 +25,8 @@ pub(crate) struct Progress {
     position: watch::Sender<Option<LogPosition>>,
     /// The term of the last entry applied. It changes with leaders, and not with every entry.
     term: watch::Sender<u64>,
+    /// Changes with the leader, the vote, the members, and this node's role.
+    roles: watch::Sender<()>,
     /// The greatest time applied or issued.
     clock: AtomicU64,
     installing: AtomicBool,
@@ -33,6 +36,7 @@ pub(crate) struct Progress {
     caught_up: AtomicBool,
     /// How far this node is behind the leader.
     pub(crate) lag: Lag,
+    pub(crate) work: WorkCounters,
     /// The requests that took effect lately. The state machine and those who evaluate lock it for moments.
     remembered: Mutex<RequestIndex>,
     /// Held while rows of remembered requests are written, so that [`super::sweep`] never replaces a newer row.
@@ -67,11 +71,13 @@ impl Progress {
             applied: watch::channel(0).0,
             position: watch::channel(None).0,
             term: watch::channel(0).0,
+            roles: watch::channel(()).0,
             clock: AtomicU64::new(0),
             installing: AtomicBool::new(false),
             paused: AtomicBool::new(false),
             caught_up: AtomicBool::new(false),
             lag: Lag::new(lag_max, Instant::now()),
+            work: WorkCounters::default(),
             remembered: Mutex::default(),
             ring: Arc::default(),
             appended: Mutex::default(),
@@ -115,6 +121,15 @@ impl Progress {
     /// Call this when a leader of the newest known term has spoken.
     pub(crate) fn heard_leader(&self) {
         *self.leader_heard.lock() = Some(Contact { at: Instant::now(), has_refused: false });
+    }
+
+    pub(crate) fn note_roles(&self) {
+        self.roles.send_replace(());
+    }
+
+    /// Returns a receiver that sees the next [`Self::note_roles`].
+    pub(crate) fn roles(&self) -> watch::Receiver<()> {
+        self.roles.subscribe()
     }
 
     pub(crate) fn note_vote(&self) {

@@ -219,6 +219,7 @@ impl AutoScaler {
                 cluster_id: cluster.identity.founding.cluster_id,
                 table_id: 0,
                 groups: &[],
+                home: None,
                 unsupported_settings: self.unsupported_settings,
                 is_alone: cluster.is_alone(),
                 sizes: &sizes,

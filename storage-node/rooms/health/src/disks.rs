@@ -69,6 +69,7 @@ impl Health {
                 .peers
                 .insert(*node, PeerDisk { disk, paused, is_reclaiming: report.is_reclaiming });
             let is_ready = report.node.state == NodeState::Ready;
+            survey.loads.extend(report.load.clone().filter(|_| is_ready).map(|load| (*node, load)));
             let unable = if is_ready { &report.stalled } else { &report.holds };
             survey.behind.extend(unable.iter().map(|group| (*group, *node)));
             for group in &report.led {

@@ -17,7 +17,7 @@ use stator_group::space::{Footprint, SpaceGrant};
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode};
 use stator_model::value::item_size_bytes;
-use stator_replication::Cause;
+use stator_replication::{Cause, GroupId};
 use stator_table::codec::attributes_to_bytes;
 use stator_table::evaluate::{
     EvaluateError, Evaluated, Mutation, evaluate, evaluate_in_transaction,
@@ -35,8 +35,8 @@ pub enum Asker<'a> {
     Client,
     /// A transaction. The verdict is about locking the item: the change is logged later, or never.
     Transaction {
-        /// The attempt that wants the lock.
-        attempt: Attempt,
+        /// The attempt that wants the lock, with its coordinator.
+        attempt: (Attempt, GroupId),
         /// The operation is a deletion that is not carried out. Only its condition counts.
         check_only: bool,
     },
@@ -55,8 +55,8 @@ pub trait Knowledge {
     /// Whether the table is closed because of its encryption key.
     fn key_access(&self) -> Result<(), ApiError>;
 
-    /// The transaction that has locked the item.
-    fn lock_holder(&self) -> Result<Option<Attempt>, Refusal>;
+    /// The transaction that has locked the item, with its coordinator.
+    fn lock_holder(&self) -> Result<Option<(Attempt, GroupId)>, Refusal>;
     /// Returns the item's partition, with the readers of its changes.
     fn partition(&self) -> Result<LedPartition, Refusal>;
     /// Whether the table has capacity for another write.
@@ -274,7 +274,7 @@ fn allow<'a>(
 
 impl Asker<'_> {
     /// Whether the asker may write an item that `holder` has locked.
-    fn may_take(self, holder: Attempt) -> bool {
+    fn may_take(self, holder: (Attempt, GroupId)) -> bool {
         matches!(self, Asker::Transaction { attempt, .. } if gives_way(holder, attempt))
     }
 

@@ -14,6 +14,7 @@ use stator_group::leader::round::Round;
 use stator_group::partition::{Checked, ItemRows, LedPartition};
 use stator_group::space::{Footprint, SpaceGrant};
 use stator_model::error::{ApiError, Usage};
+use stator_replication::GroupId;
 use stator_table::version::Version;
 use stator_table::{IndexUnits, StoredItem};
 use stator_throughput::hot_keys::{Access, Images};
@@ -52,7 +53,7 @@ impl Items {
 
 impl<'a> Known<'a> {
     /// Returns the knowledge of the item as it is after the writes of `round`.
-    pub(super) fn after(self, round: Option<&'a Round<'a>>) -> Self {
+    pub fn after(self, round: Option<&'a Round<'a>>) -> Self {
         Self { round, ..self }
     }
 
@@ -75,8 +76,8 @@ impl Knowledge for Known<'_> {
         self.items.cluster.catalog.accessible_key(self.table.storage_id()).map(drop)
     }
 
-    fn lock_holder(&self) -> Result<Option<Attempt>, Refusal> {
-        Ok(self.leader.holder(self.key)?.map(|holder| holder.attempt))
+    fn lock_holder(&self) -> Result<Option<(Attempt, GroupId)>, Refusal> {
+        Ok(self.leader.holder(self.key)?.map(|holder| (holder.attempt, holder.coordinator)))
     }
 
     fn partition(&self) -> Result<LedPartition, Refusal> {

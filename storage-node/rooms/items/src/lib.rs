@@ -35,21 +35,20 @@ pub mod write_message;
 mod write_round;
 mod write_router;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use stator_core::Cluster;
-use stator_group::waiting::Waiting;
 use stator_throughput::Throughput;
 
 use self::collections::CollectionLimit;
-use self::write_round::WaitingWrite;
 
 /// The room that reads and writes single items, and reads the pages of Query and Scan.
 pub struct Items {
     cluster: Arc<Cluster>,
     throughput: Arc<Throughput>,
     collections: CollectionLimit,
-    waiting: Waiting<WaitingWrite>,
+    /// For writes that another task evaluates.
+    this: Weak<Self>,
 }
 
 impl Items {
@@ -59,11 +58,11 @@ impl Items {
         throughput: &Arc<Throughput>,
         collections: CollectionLimit,
     ) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
             cluster: Arc::clone(cluster),
             throughput: Arc::clone(throughput),
             collections,
-            waiting: Waiting::default(),
+            this: Weak::clone(this),
         })
     }
 }

@@ -263,7 +263,7 @@ impl Items {
         let is_empty = |partition| async move {
             let Some(range) = source.part_in(partition, range) else { return Ok(true) };
             let probe = RoutedPage { items: self, query, source, partition, range, room };
-            self.cluster.route(&probe, deadline).await.map(|outcome| outcome.scanned_count == 0)
+            probe.read(deadline).await.map(|outcome| outcome.scanned_count == 0)
         };
         let probes: Vec<_> = partitions.into_iter().map(is_empty).collect();
         Ok(try_join_all(probes).await?.into_iter().take_while(|is_empty| *is_empty).count())
@@ -292,7 +292,7 @@ impl Items {
             first_always: page.scanned_count == 0,
         };
         let routed = RoutedPage { items: self, query, source, partition, range, room };
-        let outcome = self.cluster.route(&routed, deadline).await?;
+        let outcome = routed.read(deadline).await?;
         let size = page.scanned_size_bytes + u64::from(outcome.scanned_size_bytes);
         // The units of a page are rounded once, however many partitions it reads.
         let total = read_units(usize::try_from(size).unwrap_or(usize::MAX), query.consistent);

@@ -145,7 +145,7 @@ impl Items {
     }
 
     /// This node's replica of `group`, if it may be read now.
-    fn readable(&self, group: GroupId) -> Option<Arc<LocalGroup>> {
+    pub(super) fn readable(&self, group: GroupId) -> Option<Arc<LocalGroup>> {
         self.cluster.groups.get(group).filter(|local| local.replica.is_readable())
     }
 

@@ -10,7 +10,7 @@
 //!    frees the latch and confirms its leadership instead.
 //! 5. It answers.
 //!
-//! Writes that have to wait for the latch take steps 2 to 4 together (`write_round.rs`).
+//! Writes that have to wait for the latch, or for the lock of a transaction, take steps 2 to 4 together (`write_round.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,14 +88,6 @@ pub(super) struct Unchanged {
     answer: Unconfirmed<Result<WriteOutcome, ApiError>>,
     /// The write units that the table pays once the answer is confirmed.
     units: f64,
-}
-
-impl Unchanged {
-    /// Returns about how large the item is that the write was evaluated on. A write unit is a kilobyte.
-    #[expect(clippy::cast_possible_truncation, reason = "an item has at most 400 units")]
-    pub(super) fn read_bytes(&self) -> usize {
-        self.units as usize * 1_024
-    }
 }
 
 impl Items {
@@ -178,14 +170,12 @@ impl Items {
         let local = self.cluster.local_group(write.partition.group_id)?;
         self.cluster.await_pace([(&**write.table, write.partition)], deadline).await;
         self.await_collection(write.table, write.partition, &write.key, deadline).await?;
-        let latch = match local.latches.try_lock(&write.key) {
-            Some(latch) => latch,
-            None if local.replica.shares_entries() => {
-                return Box::pin(self.write_in_round(&local, &write, deadline)).await;
-            }
-            None => local.latch(&write.key, deadline).await?,
-        };
+        let latch = local.latches.try_lock(&write.key);
         let leader = local.lead()?;
+        let is_unlocked = leader.holder(&write.key)?.is_none();
+        let Some(latch) = latch.filter(|_| is_unlocked) else {
+            return Box::pin(self.write_in_round(&local, &write, deadline)).await;
+        };
         let table = write.table.storage_id();
         match self.evaluate(&leader, &write, None)? {
             Evaluation::Repeated(first) => {

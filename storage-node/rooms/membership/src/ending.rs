@@ -1,4 +1,4 @@
-//! Ending a replica group, when a cluster has shrunk and has more groups than its nodes need (ADR 0033).
+//! Ending a replica group, when the cluster has shrunk or the balancer no longer needs it (ADR 0033).
 //!
 //! 1. The leader of the meta group writes an `EndingRow`. From then on the group gets no partition.
 //! 2. Its partitions move to other groups (`storage-node/rooms/reshape/src/balance.rs`). What they leave behind
@@ -7,6 +7,7 @@
 //! 3. Once it is vacated, the group begins no transaction (`storage-node/rooms/transactions/src/coordinate.rs`).
 //!    The leader of the meta group waits until
 //!    the group runs none, and then until no other group has a lock that waits for its decision.
+//!    A group that coordinates tokens also waits until others have taken them over (`storage-node/rooms/transactions/src/tokens.rs`).
 //! 4. The group's row is deleted. The `EndingRow` stays, and tells every node to remove its replica
 //!    ([`super::hosting`]), however long the node was down.
 
@@ -18,6 +19,7 @@ use stator_catalog::rows::{EndingRow, Row as _, ending_key, group_key};
 use stator_core::change::Change;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_replication::GroupId;
+use stator_reshape::balance::GroupChange;
 use tokio::time::Instant;
 
 use super::Membership;
@@ -30,14 +32,18 @@ impl Membership {
             return;
         }
         let mut present = state.ending.iter().filter(|group| state.groups.contains_key(group));
-        let done =
-            if let Some(group) = state.surplus_group(self.cluster.identity.founding.groups.len()) {
-                self.begin_ending(&state, group).await
-            } else if let Some(group) = present.find(|group| state.is_vacated(**group)) {
-                self.end_group(&state, *group).await
-            } else {
-                Ok(())
-            };
+        let unneeded = match self.reshape.group_change(&state) {
+            Some(GroupChange::End(group)) if !state.ending.contains(&group) => Some(group),
+            _ => state.surplus_group(self.cluster.identity.founding.groups.len()),
+        };
+        let may_end = |group: &&GroupId| state.is_vacated(**group) && !state.keeps_tokens(**group);
+        let done = if let Some(group) = unneeded {
+            self.begin_ending(&state, group).await
+        } else if let Some(group) = present.find(may_end) {
+            self.end_group(&state, *group).await
+        } else {
+            Ok(())
+        };
         if let Err(refusal) = done {
             tracing::debug!(?refusal, "cannot remove a group; will retry");
         }

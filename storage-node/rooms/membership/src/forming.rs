@@ -1,7 +1,7 @@
-//! Adding a replica group to a running cluster, when all groups are busy and there are nodes for more
-//! (`storage-node/rooms/reshape/src/balance.rs`).
+//! Adding a replica group to a running cluster, when the balancer needs one
+//! (`storage-node/rooms/reshape/src/balance/groups.rs`).
 //!
-//! 1. The leader of the meta group writes the group's row, and a `FormingRow` with the same three voters.
+//! 1. The leader of the meta group writes the group's row, and a `FormingRow` with the same voters.
 //! 2. These nodes open their replicas as for any group ([`super::hosting`]). While the `FormingRow` is there, each may begin the
 //!    group. They all write the same first entry, so it does not matter who does.
 //! 3. Once the group has a leader, the `FormingRow` is deleted. Until then no group changes its
@@ -23,6 +23,7 @@ use stator_catalog::rows::{
 use stator_core::change::Change;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_kit::task::boxed;
+use stator_reshape::balance::GroupChange;
 use tokio::time::{Instant, sleep};
 
 use super::Membership;
@@ -35,10 +36,10 @@ impl Membership {
     /// Writes the rows of a new group if one is wanted (step 1). The caller leads the meta group.
     #[boxed]
     pub async fn add_group_if_wanted(&self, state: &CatalogState) -> Result<(), Refusal> {
-        if *self.reshape.wants_group_beside.lock() != Some(state.groups.len()) {
+        let Some(GroupChange::Add(new)) = self.reshape.group_change(state) else { return Ok(()) };
+        let Some(founders) = founders(state, &self.observe(state).await, new) else {
             return Ok(());
-        }
-        let Some(founders) = founders(state, &self.observe(state).await) else { return Ok(()) };
+        };
         let group_id = state.next_group_id();
         let group = GroupRow { group_id, voters: founders.clone() };
         let forming = FormingRow { group_id, founders };

@@ -1,38 +1,49 @@
-//! Which partitions should split, move or merge, and when the cluster needs another group. Pure.
+//! Which partitions should split, move or merge, and how many groups the cluster needs (ADR 0098). Pure.
 //!
-//! [`desired_reshapes`] asks these rules in turn, and returns as many reshapes as may run together (`balance/slots.rs`):
+//! [`decide`] asks these rules in turn, and returns as many reshapes as may run together (`balance/slots.rs`):
 //!
 //! 1. A partition that is too large or too hot is split in its group, which migrates nothing. So is the widest one of a table that
 //!    has too few for its `WarmThroughput`.
-//! 2. A partition of a group that is ending moves to the lightest one.
+//! 2. A partition leaves a group that is ending or too large (`balance/moves.rs`).
 //! 3. Two small and quiet neighbours merge, long after the last split of their table. One moves to the other first if necessary.
-//! 4. A partition moves from a heavy group to the lightest one.
+//! 4. A partition leaves a saturated leader, or moves to lighter nodes.
+//! 5. A partition moves to an older group on the same nodes.
 //!
-//! The *weight* of a partition is the sum of its size and its heat, each in thousandths of its limit. A move always narrows the gap
-//! between two groups by a good part, so the last rule settles. A merged partition is far below the limits, so splits and merges do.
+//! The *weight* of a partition is the sum of its size and its heat, each in thousandths of its limit. A merged partition is far
+//! below the limits, so splits and merges settle.
 
+mod groups;
+mod layout;
+mod moves;
 mod slots;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use stator_catalog::groups::{GROUPS_MAX, GROUPS_PER_NODE};
 use stator_catalog::message::reshape::Measure;
 use stator_catalog::rows::{PartitionRow, TableRow, WarmRow};
 use stator_catalog::{CatalogState, Table};
-use stator_core::options::PartitionLimits;
+use stator_core::options::{PartitionLimits, Spread};
 use stator_formats::FormatLevel;
 use stator_model::limits::{PARTITION_READ_UNITS_MAX, PARTITION_WRITE_UNITS_MAX};
-use stator_replication::{GroupId, PartitionId};
+use stator_replication::{GroupId, NodeId, PartitionId};
 use stator_table::keys::StorageId;
 use stator_tables::plan::PARTITIONS_DEFAULT;
 use stator_throughput::traffic::heat_limit;
 
+pub use self::groups::{GroupChange, NewGroup, homes};
+use self::layout::{Burden, Layout};
+use self::moves::Mover;
 use self::slots::Slots;
 use super::plan::{DesiredReshape, Shape};
 use crate::plan::may_merge;
 
+/// A volume holds at least this many groups, because a node that returns needs room for one snapshot.
+const GROUPS_PER_VOLUME: u64 = 5;
+/// A group holds at least this many partitions, so that moves can keep it within its limit.
+const PARTITIONS_PER_GROUP: u64 = 4;
+/// What an item takes beside its attributes: its key, its header, and their framing.
+const ITEM_OVERHEAD_BYTES: u64 = 100;
 /// The most partitions of a table and its global indexes together. One log entry removes all their rows.
 const PARTITIONS_MAX: usize = 131_072;
 /// Below format level 4 all partitions stand in the table's row, so the table and each index have at most this many.
@@ -41,16 +52,12 @@ const PARTITIONS_IN_ONE_ROW_MAX: usize = 1_024;
 const WARM_PARTITIONS_MAX: u64 = 4_096;
 /// The least weight of a partition that was made for `WarmThroughput`, so that it is spread before its traffic comes.
 const WARM_WEIGHT: u64 = 250;
-/// Groups that differ by less are even. A group that weighs less has space.
-const GAP_MIN: u64 = 500;
-/// Moving a lighter partition is not worth a new shard.
-const MOVED_WEIGHT_MIN: u64 = 50;
+/// Nodes that differ by less are even.
+const WEIGHT_GAP_MIN: u64 = 500;
 /// Neighbours merge if they weigh less together.
 const MERGED_WEIGHT_MAX: u64 = 200;
-/// Windows after the last split of a table before its partitions merge. That is a day by default, so a daily peak finds them.
-const MERGE_AFTER_WINDOWS: u32 = 288;
-
-type Weights = BTreeMap<GroupId, u64>;
+/// Windows after the last need before partitions merge or groups are packed. That is a day by default, so a daily peak finds them.
+pub(crate) const QUIET_WINDOWS: u32 = 288;
 
 /// What the leader of the meta group knows beside the catalog.
 #[derive(Debug, Clone, Copy)]
@@ -67,6 +74,50 @@ pub struct Seen<'a> {
     pub now_millis: u64,
     /// Streams that were disabled before this time cannot be read any more.
     pub stream_horizon_millis: u64,
+    /// What decides how many groups the partitions use.
+    pub need: &'a Need,
+}
+
+/// What the nodes' flags, disks and load say about the number of groups.
+#[derive(Debug, Clone, Default)]
+pub struct Need {
+    /// How partitions use the groups of the same nodes.
+    pub spread: Spread,
+    /// The number of groups with which the cluster began, the meta group among them. They never end.
+    pub founding_groups: usize,
+    /// The size of the smallest volume. `None` if the nodes store in memory.
+    pub volume_bytes: Option<u64>,
+    /// The free bytes beyond the reserve, on each node that answers.
+    pub spare_bytes: BTreeMap<NodeId, u64>,
+    /// The groups whose entries are full while their leader's processors are busy.
+    pub saturated: BTreeSet<GroupId>,
+    /// Which partitions may move to an older group on the same nodes.
+    pub packing: Packing,
+    /// The tables that an administrator wants packed.
+    pub commanded: BTreeSet<StorageId>,
+}
+
+/// Which partitions may be packed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Packing {
+    /// None: the cluster spreads evenly, or a node may run a release that would undo the moves.
+    #[default]
+    Off,
+    /// Only those of [`Need::commanded`], because load has lately needed several groups.
+    OnCommand,
+    /// Also those of small tables, and those in groups that the cluster has added.
+    Automatic,
+}
+
+/// What the balancer wants now.
+#[derive(Debug)]
+pub struct Decision<'a> {
+    /// The reshapes to begin, each with its table.
+    pub reshapes: Vec<(&'a Arc<Table>, DesiredReshape)>,
+    /// The group to add or to end.
+    pub group_change: Option<GroupChange>,
+    /// The groups that should get no new table.
+    pub crowded: BTreeSet<GroupId>,
 }
 
 /// The partitions of a table or of one of its global indexes.
@@ -79,55 +130,68 @@ struct Part<'a> {
     warm: usize,
 }
 
-/// Returns the reshapes to begin now, each with its table.
-pub fn desired_reshapes<'a>(
-    state: &'a CatalogState,
-    seen: Seen<'_>,
-) -> Vec<(&'a Arc<Table>, DesiredReshape)> {
-    let free =
-        state.tables.values().filter(|table| table.row.is_at_rest() && !state.is_pinned(table));
-    let (parts, mut slots) = (Vec::from_iter(free.flat_map(parts)), Slots::of(state));
+/// Returns `limits` with partitions that are small enough for volumes of `volume_bytes`.
+pub fn limits_on(limits: PartitionLimits, volume_bytes: Option<u64>) -> PartitionLimits {
+    let fitting = volume_bytes.map(|bytes| bytes / GROUPS_PER_VOLUME / PARTITIONS_PER_GROUP);
+    let size_bytes = limits.size_bytes.min(fitting.unwrap_or(u64::MAX)).max(1);
+    PartitionLimits { size_bytes, ..limits }
+}
+
+/// Applies the rules that the module's comment lists.
+pub fn decide<'a>(state: &'a CatalogState, seen: Seen<'_>) -> Decision<'a> {
+    let free = state.tables.values().filter(|table| is_free(state, table));
+    let parts = Vec::from_iter(free.flat_map(parts));
+    let (mut layout, mut slots) = (Layout::of(state, &seen), Slots::of(state));
     for part in &parts {
         seen.split(state, *part, &mut slots);
     }
-    let weights = seen.group_weights(state);
-    seen.evacuate(state, &parts, &weights, &mut slots);
+    let mut mover = Mover::new(state, &seen, &parts, &mut layout, &mut slots);
+    mover.evacuate();
+    mover.shrink();
     for part in &parts {
-        if let Some((row, shape, reason)) =
-            slots.is_idle(part.table).then(|| seen.merge(state, *part)).flatten()
-            && slots.take(*part, row, shape, reason)
-        {
-            slots.close(part.table);
-        }
+        mover.merge(*part);
     }
+    mover.cool();
     // On one node all groups share the processors and the disk.
     if state.nodes.len() > 1 {
-        seen.relieve(&parts, &weights, &mut slots);
+        mover.level();
     }
-    slots.reshapes
+    mover.pack();
+    Decision {
+        group_change: groups::group_change(state, &seen, &layout, slots.is_copying()),
+        crowded: groups::crowded(&seen, &layout),
+        reshapes: slots.reshapes,
+    }
 }
 
-/// Whether every group has its share of work, and there are nodes for more groups.
-pub fn needs_group(state: &CatalogState, seen: Seen<'_>) -> bool {
-    let weights = seen.group_weights(state);
-    let nodes = state.nodes.values().filter(|node| !node.extras.is_leaving).count();
-    // A cluster with much data does not wait until its last new group has got some. One heavy partition is work for one group only.
-    let has_plenty = || {
-        let all = state.tables.values().flat_map(parts);
-        let shares = all.flat_map(|part| {
-            part.partitions.iter().map(move |row| seen.weight(part, row).min(GAP_MIN))
-        });
-        shares.sum::<u64>() >= (weights.len() as u64 + 1) * GAP_MIN
-    };
-    state.forming.is_none()
-        && nodes >= 3
-        && weights.len() < nodes * GROUPS_PER_NODE
-        // With the meta group, and with those that are ending.
-        && state.groups.len() <= GROUPS_MAX
-        && (weights.values().all(|weight| *weight >= GAP_MIN) || (state.formats.level >= FormatLevel::PARTITION_ROWS && has_plenty()))
+/// Whether packing has nothing left to do for `table`.
+pub fn is_packed(state: &CatalogState, seen: Seen<'_>, table: &Arc<Table>) -> bool {
+    let is_measured = |(_, row): (_, &PartitionRow)| seen.open_groups.contains(&row.group_id);
+    if !table.row.extras.layout.reshapes.is_empty() || !table.all_partitions().all(is_measured) {
+        return false;
+    }
+    // A partition that is left alone for now still counts.
+    let seen = Seen { shunned: &BTreeSet::new(), ..seen };
+    let (mut layout, mut slots) = (Layout::of(state, &seen), Slots::of(state));
+    let parts = Vec::from_iter(parts(table));
+    !Mover::new(state, &seen, &parts, &mut layout, &mut slots).can_pack(table)
+}
+
+fn is_free(state: &CatalogState, table: &Table) -> bool {
+    table.row.is_at_rest() && !state.is_pinned(table)
 }
 
 impl Seen<'_> {
+    /// Returns the size from which a group gives partitions away. It is a tenth below the limit, because moves take time.
+    fn full_bytes(&self) -> u64 {
+        self.ample_bytes().saturating_add(self.ample_bytes() / 5 * 4)
+    }
+
+    /// Returns half of the limit of a group. Packing fills a group only so far, so that it can grow before it spreads again.
+    fn ample_bytes(&self) -> u64 {
+        self.need.volume_bytes.map_or(u64::MAX, |bytes| bytes / GROUPS_PER_VOLUME / 2)
+    }
+
     fn split<'a>(&self, state: &CatalogState, part: Part<'a>, slots: &mut Slots<'a>) {
         let is_full = match state.formats.level >= FormatLevel::PARTITION_ROWS {
             true => part.table.row.partition_count() >= PARTITIONS_MAX,
@@ -183,7 +247,7 @@ impl Seen<'_> {
         let rested = self.now_millis.saturating_sub(table.extras.layout.split_millis);
         if part.storage_id != table.storage_id
             || part.partitions.len() <= part.warm.max(PARTITIONS_DEFAULT as usize)
-            || u128::from(rested) < (self.limits.window * MERGE_AFTER_WINDOWS).as_millis()
+            || u128::from(rested) < (self.limits.window * QUIET_WINDOWS).as_millis()
             || !may_merge(table, state.formats.level, self.stream_horizon_millis)
             || state.is_being_copied(part.table)
         {
@@ -209,92 +273,11 @@ impl Seen<'_> {
         })
     }
 
-    /// Moves partitions out of the groups that are ending. Of equally light groups, the one with the fewest partitions gets the next.
-    fn evacuate<'a>(
-        &self,
-        state: &CatalogState,
-        parts: &[Part<'a>],
-        weights: &Weights,
-        slots: &mut Slots<'a>,
-    ) {
-        let mut leaving =
-            self.movable(parts).filter(|(_, row)| state.ending.contains(&row.group_id)).peekable();
-        if leaving.peek().is_none() {
-            return;
-        }
-        let mut counts = BTreeMap::<GroupId, usize>::new();
-        for (_, held) in state.tables.values().flat_map(|table| table.all_partitions()) {
-            *counts.entry(held.group_id).or_default() += 1;
-        }
-        for (part, row) in leaving {
-            if slots.may_copy(row.group_id)
-                && let Some((lightest, _)) = self
-                    .targets(weights, slots)
-                    .min_by_key(|(group, weight)| (*weight, counts.get(group)))
-            {
-                slots.take(part, row, Shape::Move(lightest), "its group is being drained");
-            }
-        }
-    }
-
-    /// Moves a partition from each heavy group to a light one, from the heaviest group on.
-    fn relieve<'a>(&self, parts: &[Part<'a>], weights: &Weights, slots: &mut Slots<'a>) {
-        let mut by_group = BTreeMap::<_, Vec<_>>::new();
-        for (part, row) in self.movable(parts) {
-            let Some(weight) = weights.get(&row.group_id) else { continue };
-            by_group.entry((Reverse(*weight), row.group_id)).or_default().push((part, row));
-        }
-        let mean = weights.values().sum::<u64>() / weights.len().max(1) as u64;
-        for ((Reverse(heavy), _), candidates) in by_group {
-            let Some((lightest, least)) =
-                self.targets(weights, slots).min_by_key(|(_, weight)| *weight)
-            else {
-                return;
-            };
-            let gap = heavy.saturating_sub(least);
-            // A better pair may be busy. A move that does not cross the mean would then have to be followed by another.
-            if gap < GAP_MIN || (slots.is_copying() && !(least..=heavy).contains(&mean)) {
-                return;
-            }
-            let free = candidates.into_iter().filter(|(part, row)| slots.is_free(part.table, row));
-            let helpful = free
-                .map(|(part, row)| (self.weight(part, row), part, row))
-                .filter(|(weight, ..)| *weight >= MOVED_WEIGHT_MIN && weight * 3 <= gap * 2);
-            if let Some((_, part, row)) =
-                helpful.min_by_key(|(weight, ..)| weight.abs_diff(gap / 2))
-            {
-                slots.take(part, row, Shape::Move(lightest), "another group is less utilized");
-            }
-        }
-    }
-
-    fn movable<'a>(
-        &self,
-        parts: &[Part<'a>],
-    ) -> impl Iterator<Item = (Part<'a>, &'a PartitionRow)> {
-        let all = parts.iter().flat_map(|part| part.partitions.iter().map(move |row| (*part, row)));
-        all.filter(|(_, row)| !self.shunned.contains(&row.partition_id))
-    }
-
-    /// Returns the groups that can get a partition now, with their weights.
-    fn targets(
-        &self,
-        weights: &Weights,
-        slots: &Slots<'_>,
-    ) -> impl Iterator<Item = (GroupId, u64)> {
-        let all = weights.iter().map(|(group, weight)| (*group, *weight));
-        all.filter(|(group, _)| self.open_groups.contains(group) && slots.may_copy(*group))
-    }
-
-    /// Returns the weight of each group that is not ending.
-    fn group_weights(&self, state: &CatalogState) -> Weights {
-        let mut weights: Weights = state.staying_groups().map(|group| (group, 0)).collect();
-        for part in state.tables.values().flat_map(parts) {
-            for row in part.partitions {
-                weights.entry(row.group_id).and_modify(|sum| *sum += self.weight(part, row));
-            }
-        }
-        weights
+    fn burden(&self, part: Part<'_>, row: &PartitionRow) -> Burden {
+        let measure = self.measures.get(&row.partition_id);
+        let known = |of: fn(&Measure) -> Option<u64>| measure.and_then(of).unwrap_or(0);
+        let bytes = known(|it| it.size_bytes) + known(|it| it.items) * ITEM_OVERHEAD_BYTES;
+        Burden::of_partition(self.weight(part, row), bytes, known(|it| it.heat))
     }
 
     fn weight(&self, part: Part<'_>, row: &PartitionRow) -> u64 {

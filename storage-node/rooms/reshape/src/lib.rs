@@ -35,7 +35,9 @@ mod drive;
 mod ended_partitions;
 pub mod measure;
 pub mod metrics;
+mod pack;
 pub mod plan;
+mod pressure;
 mod recount;
 mod report;
 mod requests;
@@ -53,7 +55,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::{ReshapeAnswer, ReshapeAsk, ReshapeMessage, ReshapeName};
 use stator_catalog::rows::{PartitionRow, ReshapeRow};
 use stator_core::Cluster;
-use stator_core::options::PartitionLimits;
+use stator_core::options::{PartitionLimits, Spread, Upkeep};
 use stator_core::room::{ArchiveLineage, Room};
 use stator_group::changes::Changes;
 use stator_group::leader::Unconfirmed;
@@ -72,6 +74,7 @@ use stator_types::Hlc;
 use tokio::time::Instant;
 
 use self::metrics::ReshapeMetrics;
+use self::survey::Memory;
 
 /// A reshape as one version of the catalog has it.
 struct Reshape {
@@ -87,9 +90,11 @@ pub struct Reshaper {
     streams: Arc<Streams>,
     tables: Arc<Tables>,
     lineage: Arc<dyn ArchiveLineage>,
-    limits: PartitionLimits,
-    /// Set while the cluster needs another group: the number of groups that it has.
-    pub wants_group_beside: Mutex<Option<usize>>,
+    /// As the flags set them. See [`Self::limits`].
+    chosen_limits: PartitionLimits,
+    /// How partitions use the groups of the same nodes.
+    pub spread: Spread,
+    memory: Mutex<Memory>,
     /// Counts the reshapes that have ended.
     pub metrics: ReshapeMetrics,
 }
@@ -106,14 +111,14 @@ impl Room for Reshaper {
 }
 
 impl Reshaper {
-    /// Creates the room. A partition that exceeds `limits` is split, and `lineage` tells the archive of its successors.
+    /// Creates the room. `lineage` tells the archive of the successors of partitions.
     pub fn new(
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
         transactions: &Arc<Transactions>,
         tables: &Arc<Tables>,
         lineage: Arc<dyn ArchiveLineage>,
-        limits: PartitionLimits,
+        upkeep: Upkeep,
         metrics: ReshapeMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -123,8 +128,9 @@ impl Reshaper {
             streams: Arc::clone(&tables.streams),
             tables: Arc::clone(tables),
             lineage,
-            limits,
-            wants_group_beside: Mutex::default(),
+            chosen_limits: upkeep.partitions,
+            spread: upkeep.spread,
+            memory: Mutex::default(),
             metrics,
         })
     }
@@ -157,6 +163,7 @@ impl Reshaper {
                 ReshapeAsk::Remember(name, requests) => {
                     self.remember_in_target(&leader, name, requests, deadline).await
                 }
+                ReshapeAsk::Pack(table) => self.pack_as_leader(*table),
                 ReshapeAsk::AwaitsCoordinator(group) => {
                     // That fails if a lock cannot be read.
                     leader.oldest_lock()?;
@@ -179,6 +186,11 @@ impl Reshaper {
     ) -> Result<ReshapeAnswer, Refusal> {
         let message = ReshapeMessage { group, ask, deadline_millis: 0 };
         Ok(self.cluster.route(&message, deadline).await?)
+    }
+
+    /// Returns the limits of a partition: those of the flags, or less on small volumes.
+    fn limits(&self) -> PartitionLimits {
+        balance::limits_on(self.chosen_limits, self.cluster.disks.smallest_bytes())
     }
 
     /// Returns the reshape as this node's catalog has it, which may be old.

@@ -82,7 +82,7 @@ impl Reshaper {
     pub(crate) async fn watch_partitions(&self) {
         let watching = async {
             loop {
-                sleep(look_period(&self.limits)).await;
+                sleep(look_period(&self.limits())).await;
                 self.forget_what_is_over();
                 if let Err(refusal) = self.count_changed_partitions().await {
                     tracing::warn!(?refusal, "cannot measure partition sizes; will retry");
@@ -148,7 +148,7 @@ impl Reshaper {
     }
 
     pub(super) fn note_count(&self, partition: PartitionId, size: Size, cut: Option<bytes::Bytes>) {
-        let cut = cut.filter(|_| size.bytes > self.limits.size_bytes);
+        let cut = cut.filter(|_| size.bytes > self.limits().size_bytes);
         self.throughput
             .traffic
             .counted(partition, Counted { size_bytes: size.bytes, items: size.items, cut });
@@ -163,7 +163,7 @@ impl Reshaper {
         pace: &mut Pace,
     ) -> Result<(Size, Samples), Refusal> {
         let mut size = Size::default();
-        let mut samples = Samples::expecting(self.limits.size_bytes);
+        let mut samples = Samples::expecting(self.limits().size_bytes);
         loop {
             let (started, before) = (Instant::now(), size.items);
             let last = match snapshot {

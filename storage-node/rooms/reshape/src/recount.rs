@@ -98,7 +98,7 @@ impl Reshaper {
 
     /// Whether a partition is too large, and its last scan is too old to tell where it splits.
     fn needs_cut(&self, partition: PartitionId, size_bytes: u64) -> bool {
-        let limit = self.limits.size_bytes;
+        let limit = self.limits().size_bytes;
         let scanned = || self.throughput.traffic.measure(partition, false)?.size_bytes;
         size_bytes > limit
             && scanned()

@@ -1,25 +1,27 @@
 //! Looking at all partitions and beginning reshapes, as the leader of the meta group. `balance.rs` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::{join, join_all};
-use parking_lot::Mutex;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::reshape::{Measure, ReshapeAnswer, ReshapeAsk, ReshapeName};
-use stator_catalog::rows::ReshapeRow;
+use stator_catalog::rows::{GroupRow, ReshapeRow};
 use stator_catalog::{CatalogState, Table};
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
 use stator_replication::{GroupId, PartitionId};
+use stator_table::keys::StorageId;
 use stator_throughput::traffic::look_period;
 use tokio::time::{Instant, timeout};
 
 use super::Reshaper;
-use super::balance::{Seen, desired_reshapes, needs_group};
+use super::balance::{self, GroupChange, Need, Packing, Seen};
 use super::drive::End;
 use super::plan::{DesiredReshape, Shape, begun};
+use super::pressure::Pressure;
 
 /// How long a group may take to report.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
@@ -30,7 +32,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// What the leader remembers between two looks.
 #[derive(Debug, Default)]
-struct Memory {
+pub(super) struct Memory {
     measures: BTreeMap<PartitionId, Measure>,
     /// The groups that answered at the last look.
     answering: BTreeSet<GroupId>,
@@ -38,26 +40,33 @@ struct Memory {
     shunned: BTreeMap<PartitionId, Instant>,
     /// Partitions whose move was interrupted. Once may be a change of leader. Twice means too much traffic.
     lost: BTreeSet<PartitionId>,
+    pressure: Pressure,
+    /// The tables that an administrator wants packed.
+    pub(super) commanded: BTreeSet<StorageId>,
+    /// The groups that should get no new table.
+    crowded: BTreeSet<GroupId>,
+    /// The wanted change, with the groups that it was decided on.
+    group_change: Option<(Arc<BTreeMap<GroupId, GroupRow>>, GroupChange)>,
 }
 
 impl Reshaper {
     /// Splits, moves and merges partitions whenever this node leads the meta group, until it stops.
     pub(crate) async fn maintain_partitions(&self) {
-        let (memory, ended) = (Mutex::default(), tokio::sync::Notify::new());
+        let ended = tokio::sync::Notify::new();
         let deciding = async {
-            let every = look_period(&self.limits);
+            let every = look_period(&self.limits());
             let mut next_look = Instant::now() + every;
             loop {
                 // The end of one reshape may allow the next, by what is known already.
                 let is_due = tokio::time::timeout_at(next_look, ended.notified()).await.is_err();
                 if !self.cluster.leads_meta() || self.cluster.format_level() < FormatLevel::RESHAPES
                 {
-                    *memory.lock() = Memory::default();
+                    *self.memory.lock() = Memory::default();
                 } else {
                     if is_due {
-                        self.look_at_partitions(&memory).await;
+                        self.look_at_partitions().await;
                     }
-                    self.begin_reshapes(&memory).await;
+                    self.begin_reshapes().await;
                     tokio::time::sleep(self.cluster.catalog.current().scan_pause()).await;
                 }
                 if is_due {
@@ -65,11 +74,11 @@ impl Reshaper {
                 }
             }
         };
-        let both = join(deciding, self.drive_reshapes(&memory, &ended));
+        let both = join(deciding, self.drive_reshapes(&ended));
         self.cluster.tasks.token().run_until_cancelled(Box::pin(both)).await;
     }
 
-    async fn drive_reshapes(&self, memory: &Mutex<Memory>, ended: &tokio::sync::Notify) {
+    async fn drive_reshapes(&self, ended: &tokio::sync::Notify) {
         let mut versions = self.cluster.catalog.paced_versions();
         let mut running = futures::stream::FuturesUnordered::new();
         let (mut driven, mut looked_at) = (BTreeSet::new(), None);
@@ -89,7 +98,7 @@ impl Reshaper {
                 Some((end, row)) = running.next() => {
                     driven.remove(&row.id());
                     looked_at = None;
-                    memory.lock().note(&row, end);
+                    self.memory.lock().note(&row, end);
                     if end == End::Finished {
                         ended.notify_one();
                     }
@@ -113,39 +122,99 @@ impl Reshaper {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    async fn look_at_partitions(&self, memory: &Mutex<Memory>) {
+    async fn look_at_partitions(&self) {
         let groups = Vec::from_iter(self.cluster.catalog.current().groups.keys().copied());
         let answers =
             self.measure_groups(groups.into_iter().filter(|group| *group != GroupId::META)).await;
-        let mut memory = memory.lock();
+        let mut loads = self.cluster.disks.survey().loads.clone();
+        loads.insert(self.cluster.node_id(), self.cluster.load());
+        let (state, mut memory) = (self.cluster.catalog.current(), self.memory.lock());
+        memory.pressure.look(&state, loads, (Instant::now(), self.chosen_limits.window));
         memory.answering = answers.keys().copied().collect();
         answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
-        memory.forget(&self.cluster.catalog.current());
+        memory.forget(&state);
     }
 
-    async fn begin_reshapes(&self, memory: &Mutex<Memory>) {
+    /// Returns the groups in which new partitions may begin, the best first.
+    pub fn homes(&self, state: &CatalogState) -> Vec<GroupId> {
+        balance::homes(state, self.spread, &self.memory.lock().crowded)
+    }
+
+    /// Returns the group that the cluster should add or end, if the balancer has decided that on the groups of `state`.
+    pub fn group_change(&self, state: &CatalogState) -> Option<GroupChange> {
+        let (groups, change) = self.memory.lock().group_change.clone()?;
+        (groups == state.groups).then_some(change)
+    }
+
+    /// Sets [`Self::group_change`] until the balancer's next decision.
+    pub fn want(&self, state: &CatalogState, change: Option<GroupChange>) {
+        self.memory.lock().group_change = change.map(|change| (Arc::clone(&state.groups), change));
+    }
+
+    /// Whether packing has nothing left to do for `table`.
+    pub(super) fn is_packed(
+        &self,
+        state: &CatalogState,
+        memory: &Memory,
+        table: &Arc<Table>,
+    ) -> bool {
+        self.with_seen(state, memory, |seen| balance::is_packed(state, seen, table))
+    }
+
+    /// Calls `rules` with all that the balancer knows.
+    fn with_seen<T>(
+        &self,
+        state: &CatalogState,
+        memory: &Memory,
+        rules: impl FnOnce(Seen<'_>) -> T,
+    ) -> T {
+        let is_open = |group: &GroupId| {
+            memory.answering.contains(group) && self.cluster.takes_data(state, *group)
+        };
+        let shunned = memory.shunned.keys().copied().chain(self.lineage.partitions_being_copied());
+        rules(Seen {
+            limits: self.limits(),
+            measures: &memory.measures,
+            open_groups: &state.receiving_groups().filter(is_open).collect(),
+            shunned: &shunned.collect(),
+            now_millis: self.cluster.now_millis(),
+            stream_horizon_millis: self.streams.stream_horizon_millis(),
+            need: &self.need(memory),
+        })
+    }
+
+    fn need(&self, memory: &Memory) -> Need {
+        let (survey, own) = (self.cluster.disks.survey(), self.cluster.disks.own.status());
+        let peers = survey.peers.iter().map(|(node, peer)| (*node, &peer.disk));
+        let disks = peers.chain([(self.cluster.node_id(), &own)]);
+        let spare_bytes = disks.map(|(node, disk)| match disk.size_bytes {
+            0 => (node, u64::MAX),
+            _ => (node, disk.usable_bytes()),
+        });
+        let now = Instant::now();
+        Need {
+            spread: self.spread,
+            founding_groups: self.cluster.identity.founding.groups.len(),
+            volume_bytes: self.cluster.disks.smallest_bytes(),
+            spare_bytes: spare_bytes.collect(),
+            saturated: memory.pressure.saturated((now, self.chosen_limits.window)),
+            packing: match self.obstacle_to_packing() {
+                Some(_) => Packing::Off,
+                None if memory.pressure.is_calm(now) => Packing::Automatic,
+                None => Packing::OnCommand,
+            },
+            commanded: memory.commanded.clone(),
+        }
+    }
+
+    async fn begin_reshapes(&self) {
         let state = self.cluster.catalog.current();
         let reshapes = {
-            let memory = memory.lock();
-            let is_open = |group: &GroupId| {
-                memory.answering.contains(group) && self.cluster.takes_data(&state, *group)
-            };
-            let seen = Seen {
-                limits: self.limits,
-                measures: &memory.measures,
-                open_groups: &state.receiving_groups().filter(is_open).collect(),
-                shunned: &memory
-                    .shunned
-                    .keys()
-                    .copied()
-                    .chain(self.lineage.partitions_being_copied())
-                    .collect(),
-                now_millis: self.cluster.now_millis(),
-                stream_horizon_millis: self.streams.stream_horizon_millis(),
-            };
-            *self.wants_group_beside.lock() =
-                needs_group(&state, seen).then_some(state.groups.len());
-            desired_reshapes(&state, seen)
+            let mut memory = self.memory.lock();
+            let decision = self.with_seen(&state, &memory, |seen| balance::decide(&state, seen));
+            memory.crowded = decision.crowded;
+            memory.group_change = decision.group_change.map(|it| (Arc::clone(&state.groups), it));
+            decision.reshapes
         };
         for (table, desired) in reshapes {
             if let Err(refusal) = self.begin_reshape(table, &desired).await {
@@ -191,6 +260,7 @@ impl Memory {
         let held = self.measures.entry(partition).or_default();
         *held = Measure {
             size_bytes: new.size_bytes.or(held.size_bytes),
+            items: new.items.or(held.items),
             cut_by_heat: new.cut_by_heat.filter(|_| new.heat.is_some()),
             heat: new.heat.or(held.heat),
             ..new
@@ -216,8 +286,9 @@ impl Memory {
                         .map(|sum| sum / reshape.successors.len() as u64)
                 };
                 let (size_bytes, heat) = (share(|old| old.size_bytes), share(|old| old.heat));
+                let items = share(|old| old.items);
                 for successor in &reshape.successors {
-                    let inherited = Measure { size_bytes, heat, ..Measure::default() };
+                    let inherited = Measure { size_bytes, items, heat, ..Measure::default() };
                     self.measures.insert(successor.partition_id, inherited);
                 }
             }
@@ -232,6 +303,7 @@ impl Memory {
         self.lost.retain(|partition| {
             living.contains(partition) && !self.shunned.contains_key(partition)
         });
+        self.commanded.retain(|id| state.tables.values().any(|table| table.storage_id() == *id));
         self.shunned.retain(|_, until| *until > Instant::now());
     }
 }

@@ -210,6 +210,7 @@ impl Status {
             backup_store: self.archive.store_state.report(),
             backups: self.backups.backups_as_leader(),
             stop: self.backups.stop_phase(),
+            load: Some(self.cluster.load()),
         }
     }
 

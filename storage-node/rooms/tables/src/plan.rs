@@ -1,5 +1,7 @@
 //! Planning CreateTable, UpdateTable and DeleteTable. Pure.
 
+use std::collections::BTreeSet;
+
 use stator_catalog::rows::global::{Departure, PhaseRow};
 use stator_catalog::rows::{
     BackupRow, BillingRow, ClusterRow, CountersRow, Cuts, IndexStatusRow, PartitionRow, Row as _,
@@ -31,7 +33,7 @@ use super::unsupported::UnsupportedSettings;
 use super::{own_deletion, quotas, replicas};
 use crate::describe::{chosen_settings, table_description};
 
-/// Partitions of a new table. Four spread a table's traffic over four groups and cost four rows.
+/// Partitions of a new table. They can move to other nodes without a split, and cost four rows.
 pub const PARTITIONS_DEFAULT: u32 = 4;
 
 /// Everything that a plan needs besides the catalog.
@@ -45,6 +47,8 @@ pub struct Planner<'a> {
     pub table_id: u128,
     /// The groups that may get partitions.
     pub groups: &'a [GroupId],
+    /// The one group in which a new table begins, with its indexes. With `None`, `groups` take turns.
+    pub home: Option<GroupId>,
     /// Whether the plan refuses or stores settings that this node cannot act on.
     pub unsupported_settings: UnsupportedSettings,
     /// Whether the cluster has only one node.
@@ -149,7 +153,7 @@ impl Planner<'_> {
         Ok(row)
     }
 
-    /// Even parts of the hash space, spread over the data groups. Each table begins at another group.
+    /// Even parts of the hash space. Without a home group, each table begins at another of the groups.
     pub(super) fn partitions(
         self,
         billing_mode: BillingMode,
@@ -166,11 +170,13 @@ impl Planner<'_> {
 
     /// Gives a new table a partition in every group, if the cluster has more than three nodes.
     ///
-    /// It is for a table that a restore or import fills. Such a table does not split, so four groups would take all its items.
+    /// It is for a table that a restore or import fills. Such a table neither splits nor moves, so few nodes would take all its items.
     pub fn spread(self, row: &mut TableRow, state: &CatalogState, counters: &mut CountersRow) {
-        if state.nodes.len() > 3 && self.groups.len() > row.partitions.len() {
-            let count = u32::try_from(self.groups.len()).unwrap_or(PARTITIONS_DEFAULT);
-            row.partitions = self.even_partitions(count, counters);
+        let used = BTreeSet::from_iter(row.partitions.iter().map(|it| it.group_id));
+        if state.nodes.len() > 3 && self.groups.len() > used.len() {
+            let count = row.partitions.len().next_multiple_of(self.groups.len());
+            let count = u32::try_from(count).unwrap_or(PARTITIONS_DEFAULT);
+            row.partitions = Self { home: None, ..self }.even_partitions(count, counters);
             // Otherwise they could merge before the first load arrives.
             row.extras.layout.split_millis = self.now_millis;
         }
@@ -185,15 +191,12 @@ impl Planner<'_> {
                 counters.next_partition_id.0 += 1;
                 let turn =
                     usize::try_from((partition_id.0 - 1 + counters.next_storage_id.0) % groups);
+                let in_turn = turn.ok().and_then(|at| self.groups.get(at)).copied();
                 PartitionRow {
                     partition_id,
                     first_hash,
                     last_hash,
-                    group_id: turn
-                        .ok()
-                        .and_then(|at| self.groups.get(at))
-                        .copied()
-                        .unwrap_or(GroupId(1)),
+                    group_id: self.home.or(in_turn).unwrap_or(GroupId(1)),
                     epoch: Epoch(FIRST_EPOCH),
                     cuts: Cuts::default(),
                 }
@@ -248,7 +251,11 @@ impl Planner<'_> {
     ) {
         take_settings(row, settings, self.now_millis);
         let stream_changed = take_stream(row, settings.stream_view_type, self.now_millis);
-        if self.take_indexes(row, settings, counters) || stream_changed {
+        // A new index begins beside its table, unless that group should get no more.
+        let beside = row.partitions.first().map(|first| first.group_id);
+        let beside = beside.filter(|group| self.groups.contains(group));
+        let planner = Self { home: self.home.map(|home| beside.unwrap_or(home)), ..self };
+        if planner.take_indexes(row, settings, counters) || stream_changed {
             row.unsettle_readers(counters.version + 1);
         }
     }

@@ -12,9 +12,7 @@ use stator_engine::Keyspace;
 use stator_group::changes::Changes;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use stator_group::outcome::Decision;
-use stator_group::transaction_rows::{
-    RecordRow, commit_hlc, decode, lock_write, record_key, record_writes,
-};
+use stator_group::transaction_rows::{RecordRow, commit_hlc, decode, record_key, record_writes};
 use stator_kit::trace::Trace;
 use stator_model::error::ApiError;
 use stator_replication::GroupId;
@@ -22,10 +20,8 @@ use stator_types::Hlc;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::decide::{Denial, keys_of};
 use super::gather::{ByGroup, by_group, gather};
-use super::participate::{COMMAND_SIZE_BYTES_MAX, items_of};
-use super::prepare::{Preparation, WAIT_MAX};
+use super::prepare::Preparation;
 use super::running::{Entered, Ran, Registration};
 use super::{TOKEN_KEPT_FOR, Transactions};
 
@@ -101,23 +97,27 @@ impl Transactions {
     }
 
     /// Runs one attempt: locks the items, logs the decision, and has the participants carry it out.
-    async fn drive(&self, message: &RunMessage, registration: &Arc<Registration>) -> Ran {
+    async fn drive(&self, message: &Arc<RunMessage>, registration: &Arc<Registration>) -> Ran {
         let attempt = registration.attempt;
         let local = self.cluster.local_group(message.coordinator)?;
         let leader = local.lead_in(attempt.term)?;
-        if let Some(record) = self.record(local.replica.id(), message.record)? {
-            // A record whose time is over is finished, too: none of its locks may be left when it is replaced.
-            self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN).await?;
-            if record.expires_millis > self.cluster.now_millis() {
-                return replay(message, record);
-            }
+        let own = self.record(message.coordinator, message.record)?;
+        let mut earlier = self.finished(own).await?;
+        if earlier.is_none() && message.has_token() {
+            let recalled = self.take_token(message, Instant::now() + PREPARE_WITHIN).await?;
+            earlier = self.finished(recalled).await?;
+        }
+        if let Some(record) = earlier {
+            return replay(message, record);
         }
         let groups = by_group(&message.actions);
-        if !groups.contains_key(&message.coordinator) {
+        // A group does not end while it coordinates tokens.
+        if !groups.contains_key(&message.coordinator) && !message.has_token() {
             self.check_not_vacated(message.coordinator).await?;
         }
         if groups.len() == 1 && groups.contains_key(&message.coordinator) {
-            let alone = self.drive_alone(message, &leader, registration, &groups);
+            let alone =
+                self.drive_alone(&local, message, registration, Instant::now() + PREPARE_WITHIN);
             if let Some(ran) = Box::pin(alone).await? {
                 return Ok(ran);
             }
@@ -141,9 +141,9 @@ impl Transactions {
         };
         assert_eq!(asked.len(), groups.len(), "a transaction commits only with all its locks");
         let hlc = commit_hlc(locked.into_iter(), local.replica.next_hlc());
-        let record = self.record_row(message, attempt, hlc, &groups, charges);
-        let entry = Entry::maintenance(LogTarget::GROUP, Changes::default());
-        match self.log_record(message, &leader, registration, &record, entry, ()).await {
+        let record =
+            self.record_row(message, attempt, hlc, groups.keys().copied().collect(), charges);
+        match log_record(message, &leader, registration, &record).await {
             Ok(()) => {}
             // Whoever asks next sees whether it was decided.
             Err(Refusal::Unknown) => return Err(Refusal::Unknown),
@@ -157,6 +157,15 @@ impl Transactions {
         }
         self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN).await?;
         Ok(TransactWritten { replayed: false, charges: record.charges })
+    }
+
+    /// Has all participants carry out an earlier transaction, and returns its record unless that has expired.
+    ///
+    /// An expired one is finished, too: none of its locks may be left when its record is replaced.
+    async fn finished(&self, record: Option<RecordRow>) -> Result<Option<RecordRow>, Refusal> {
+        let Some(record) = record else { return Ok(None) };
+        Box::pin(self.finish_everywhere(&record, Instant::now() + FINISH_WITHIN)).await?;
+        Ok(Some(record).filter(|record| record.expires_millis > self.cluster.now_millis()))
     }
 
     /// Refuses to begin a transaction in a vacated group, which ends once it runs none
@@ -173,56 +182,12 @@ impl Transactions {
         }
     }
 
-    /// A transaction with all items in the coordinator's own group is one command. `None` if it is too large for that.
-    async fn drive_alone(
-        &self,
-        message: &RunMessage,
-        leader: &Leader,
-        registration: &Arc<Registration>,
-        groups: &ByGroup,
-    ) -> Result<Option<TransactWritten>, Refusal> {
-        let (local, attempt) = (&leader.local, registration.attempt);
-        let deadline = Instant::now() + PREPARE_WITHIN;
-        let ready = self.ready_actions(&message.actions, deadline).await?;
-        let (keys, until) = (keys_of(&ready), Instant::now() + WAIT_MAX);
-        let latches = leader.latch_unlocked(&keys, attempt, until, deadline).await?;
-        let (decided, grant) = match self.decide_actions(leader, attempt, &ready)? {
-            Ok(granted) => granted,
-            Err(denial) => {
-                drop(latches);
-                let error = match leader.confirm(denial, deadline).await? {
-                    Denial::Cancelled(reasons) => ApiError::transaction_canceled(reasons),
-                    Denial::Refused(error) => error,
-                };
-                return Err(Refusal::api(&error));
-            }
-        };
-        let hlc = local.replica.next_hlc();
-        let mut changes = self.changes(&decided, hlc)?;
-        if changes.size_bytes() > COMMAND_SIZE_BYTES_MAX {
-            return Ok(None);
-        }
-        // An older attempt of the same request may have left locks here. They end with this command.
-        for one in &decided {
-            if leader.holder(&one.key)?.is_some() {
-                let partition_id = one.led.partition().partition_id;
-                changes.add_row(lock_write(partition_id, &one.key, None));
-            }
-        }
-        let charges: Vec<Charge> = decided.iter().map(|one| one.charge.clone()).collect();
-        let record = self.record_row(message, attempt, hlc, groups, charges);
-        let guard = local.lock_guard(items_of(&decided), latches);
-        let entry = Entry::new_write(grant, LogTarget::GROUP, changes);
-        self.log_record(message, leader, registration, &record, entry, guard).await?;
-        Ok(Some(TransactWritten { replayed: false, charges: record.charges }))
-    }
-
-    fn record_row(
+    pub(super) fn record_row(
         &self,
         message: &RunMessage,
         attempt: Attempt,
         hlc: Hlc,
-        groups: &ByGroup,
+        participants: Vec<GroupId>,
         charges: Vec<Charge>,
     ) -> RecordRow {
         let kept_for = u64::try_from(TOKEN_KEPT_FOR.as_millis()).unwrap_or(u64::MAX);
@@ -231,34 +196,10 @@ impl Transactions {
             request_id: message.request_id,
             fingerprint: message.fingerprint,
             hlc: hlc.0,
-            participants: groups.keys().copied().collect(),
+            participants,
             charges,
             expires_millis: self.cluster.now_millis().max(hlc.millis()).saturating_add(kept_for),
         }
-    }
-
-    /// Logs the decision, with whatever else the same command writes. Replicas skip the command if
-    /// a router has made a refusal of the same call final.
-    async fn log_record<G: Send + 'static>(
-        &self,
-        message: &RunMessage,
-        leader: &Leader,
-        registration: &Arc<Registration>,
-        record: &RecordRow,
-        mut entry: Entry,
-        guard: G,
-    ) -> Result<(), Refusal> {
-        let replica = &leader.local.replica;
-        replica.observe_hlc(Hlc(record.hlc));
-        for write in record_writes(replica.id(), record) {
-            entry.changes.add_row(write);
-        }
-        entry.request_id = Some(message.call_id());
-        entry.hlc = Some(Hlc(record.hlc));
-        // The attempt counts as running until the log has settled it.
-        let held = (guard, Arc::clone(registration));
-        let deadline = Instant::now() + DECIDE_WITHIN;
-        leader.log(entry, Unconfirmed::new(Decision), held, deadline).await.map(drop)
     }
 
     /// Returns the error of an inaccessible key in place of `refusal`, if a table of the transaction has one.
@@ -331,7 +272,7 @@ impl Transactions {
         let leader = local.lead()?;
         let attempt = message.attempt;
         // Look at the running attempts first: an attempt writes its record before it ends.
-        if attempt.term == leader.term() && self.running.has(attempt) {
+        if attempt.term == leader.term() && self.running.has(message.coordinator, attempt) {
             return Ok(Outcome::Pending);
         }
         let record = self.record(local.replica.id(), attempt.record)?;
@@ -340,6 +281,29 @@ impl Transactions {
         }
         leader.confirm(Unconfirmed::new(Outcome::Aborted), deadline).await
     }
+}
+
+/// Returns `entry` as the decision: with the record, and under the id of the call. Replicas skip
+/// it if a router has made a refusal of the same call final.
+pub(super) fn deciding(message: &RunMessage, record: &RecordRow, mut entry: Entry) -> Entry {
+    for write in record_writes(message.coordinator, record) {
+        entry.changes.add_row(write);
+    }
+    Entry { request_id: Some(message.call_id()), hlc: Some(Hlc(record.hlc)), ..entry }
+}
+
+/// Logs the decision of a transaction that holds its locks.
+async fn log_record(
+    message: &RunMessage,
+    leader: &Leader,
+    registration: &Arc<Registration>,
+    record: &RecordRow,
+) -> Result<(), Refusal> {
+    leader.local.replica.observe_hlc(Hlc(record.hlc));
+    let entry = deciding(message, record, Entry::maintenance(LogTarget::GROUP, Changes::default()));
+    // The attempt counts as running until the log has settled it.
+    let (held, deadline) = (Arc::clone(registration), Instant::now() + DECIDE_WITHIN);
+    leader.log(entry, Unconfirmed::new(Decision), held, deadline).await.map(drop)
 }
 
 async fn wait(mut result: watch::Receiver<Option<Ran>>, deadline: Instant) -> Ran {

@@ -7,11 +7,11 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ActionMessage, Attempt, Charge};
 use stator_catalog::rows::PartitionRow;
-use stator_engine::Engine;
 use stator_group::changes::Changes;
 use stator_group::collections::Growth;
+use stator_group::leader::round::Round;
 use stator_group::leader::{Leader, Unconfirmed};
-use stator_group::partition::{DecidedChange, LedPartition};
+use stator_group::partition::{DecidedChange, ItemRows, LedPartition};
 use stator_group::space::{Footprint, SpaceGrant};
 use stator_group::state::deletion_mark_of;
 use stator_group::transaction_rows::LockedChange;
@@ -19,7 +19,7 @@ use stator_items::decide::{Asker, Refused, Verdict, Why, decide};
 use stator_items::write_message::from_message;
 use stator_model::error::{ApiError, CancellationReason};
 use stator_model::value::Item;
-use stator_replication::Cause;
+use stator_replication::{Cause, GroupId};
 use stator_table::codec::{attributes_to_bytes, decode_attributes};
 use stator_table::evaluate::Mutation;
 use stator_table::{StoredItem, WriteOperation};
@@ -89,17 +89,18 @@ impl Transactions {
         Ok(ready)
     }
 
-    /// Decides all actions on the items as they are. The caller holds the latches of the items.
+    /// Decides all actions on the items as they are after `round`. `attempt` comes with its coordinator. The caller holds the latches of the items.
     pub(super) fn decide_actions(
         &self,
         leader: &Leader,
-        attempt: Attempt,
+        attempt: (Attempt, GroupId),
         actions: &[ReadyAction],
+        round: Option<&Round<'_>>,
     ) -> Result<Result<Granted, Unconfirmed<Denial>>, Refusal> {
         let mut decided = Vec::with_capacity(actions.len());
         let mut reasons = Unconfirmed::new(Vec::with_capacity(actions.len()));
         for action in actions {
-            let reason = match self.decide_action(leader, attempt, action)? {
+            let reason = match self.decide_action(leader, attempt, action, round)? {
                 Ok(one) => {
                     decided.push(one);
                     Unconfirmed::new(CancellationReason::none())
@@ -117,7 +118,7 @@ impl Transactions {
         if decided.len() < actions.len() {
             return Ok(Err(reasons.map(Denial::Cancelled)));
         }
-        if let Some(denial) = self.check_collections(leader, &decided)? {
+        if let Some(denial) = self.check_collections(leader, &decided, round)? {
             return Ok(Err(denial));
         }
         Ok(self.grant_space(&decided).map(|grant| (decided, grant)))
@@ -136,10 +137,12 @@ impl Transactions {
         &self,
         leader: &Leader,
         decided: &[Decided],
+        round: Option<&Round<'_>>,
     ) -> Result<Option<Unconfirmed<Denial>>, Refusal> {
         let mut errors = Vec::with_capacity(decided.len());
         for Decided { led, growth, .. } in decided {
-            let all = decided.iter().filter_map(|one| one.growth.as_ref());
+            let own = decided.iter().filter_map(|one| one.growth.as_ref());
+            let all = round.into_iter().flat_map(|round| round.growths()).chain(own);
             errors.push(match growth {
                 Some(growth) => self.items.check_collection(leader, &led.table, growth, all)?,
                 None => None,
@@ -157,11 +160,12 @@ impl Transactions {
     fn decide_action(
         &self,
         leader: &Leader,
-        attempt: Attempt,
+        attempt: (Attempt, GroupId),
         action: &ReadyAction,
+        round: Option<&Round<'_>>,
     ) -> Result<Result<Decided, Refused>, Refusal> {
         let ReadyAction { table, partition, key, operation, check_only } = action;
-        let known = self.items.known(leader, table, partition, key)?;
+        let known = self.items.known(leader, table, partition, key)?.after(round);
         let asker = Asker::Transaction { attempt, check_only: *check_only };
         let allowed = match decide(asker, operation, key, &known)? {
             Verdict::Allowed(allowed) => allowed,
@@ -207,12 +211,17 @@ impl Transactions {
         }))
     }
 
-    /// All that these actions write, with one timestamp.
-    pub(super) fn changes(&self, decided: &[Decided], hlc: Hlc) -> Result<Changes, Refusal> {
+    /// All that these actions write on top of `rows`, with one timestamp.
+    pub(super) fn changes(
+        &self,
+        rows: &(impl ItemRows + ?Sized),
+        decided: &[Decided],
+        hlc: Hlc,
+    ) -> Result<Changes, Refusal> {
         let state = self.cluster.engine.snapshot();
         let mut changes = Changes::default();
         for one in decided {
-            let mut written = one.changes(&*self.cluster.engine, hlc)?;
+            let mut written = one.changes(rows, hlc)?;
             // The group has given out timestamps since the item was locked, and a deletion mark must not run backwards.
             if one.change == LockedChange::Remove {
                 let partition_id = one.led.partition().partition_id;
@@ -232,7 +241,7 @@ pub(super) fn keys_of(actions: &[ReadyAction]) -> Vec<Bytes> {
 }
 
 impl Decided {
-    fn changes(&self, engine: &dyn Engine, hlc: Hlc) -> Result<Changes, Refusal> {
+    fn changes(&self, rows: &(impl ItemRows + ?Sized), hlc: Hlc) -> Result<Changes, Refusal> {
         let new: Option<Item> = match &self.change {
             LockedChange::Nothing => return Ok(self.led.opening()),
             LockedChange::Remove => None,
@@ -245,7 +254,7 @@ impl Decided {
             hlc,
             cause: Cause::Client,
             in_transaction: true,
-            tombstone: self.led.tombstone(engine, &self.key, self.old.as_ref())?,
+            tombstone: self.led.tombstone(rows, &self.key, self.old.as_ref())?,
             origin: None,
         })?;
         Ok(written.changes)

@@ -14,11 +14,12 @@
 //! 4. Each participant writes the new items, all with the timestamp of the record, and frees the locks.
 //!
 //! A leader whose group has old locks asks the coordinator for the decision and carries it out (`recover.rs`). If all items
-//! lie in the coordinator's group, the transaction is one command. Reads look twice and write nothing (`read.rs`).
+//! lie in the coordinator's group, the transaction is one command (`alone.rs`). A token chooses the coordinator (`tokens.rs`). Reads look twice and write nothing (`read.rs`).
 //!
 //! Invariants: An item has at most one lock. While it is locked, only the holder of the lock changes it. A record is removed
 //! only when no participant has a lock of it.
 
+mod alone;
 mod contention;
 mod coordinate;
 mod decide;
@@ -29,14 +30,17 @@ mod read;
 mod recover;
 mod route;
 pub mod running;
+mod tokens;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use stator_catalog::message::Refusal;
 pub use stator_catalog::message::transactions::Charge;
 use stator_catalog::message::transactions::{TransactionAnswer, TransactionRequest};
 use stator_core::Cluster;
+use stator_core::options::Spread;
 use stator_core::room::Room;
 use stator_core::routing::deadline_in;
 use stator_group::LocalGroup;
@@ -45,6 +49,7 @@ use stator_items::write::ItemWrite;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_throughput::Throughput;
+use tokio::time::Instant;
 
 use self::contention::Contention;
 use self::running::Running;
@@ -95,6 +100,9 @@ pub struct Transactions {
     /// The transactions that this node coordinates.
     pub running: Arc<Running>,
     contention: Contention,
+    spread: Spread,
+    /// The generation of coordinators whose former groups this node has fenced, and when.
+    fenced: Mutex<Option<(u64, Instant)>>,
     /// For tasks that outlive their request.
     this: Weak<Self>,
 }
@@ -102,6 +110,9 @@ pub struct Transactions {
 impl Room for Transactions {
     fn start(self: Arc<Self>) {
         self.cluster.run("sweep transactions", &self, async |room| room.sweep_transactions().await);
+        self.cluster.run_as_meta_leader("maintain coordinators", &self, async |room| {
+            room.maintain_coordinators().await
+        });
     }
 
     fn start_group(self: Arc<Self>, local: &LocalGroup) {
@@ -118,6 +129,7 @@ impl Transactions {
         cluster: &Arc<Cluster>,
         throughput: &Arc<Throughput>,
         items: &Arc<Items>,
+        spread: Spread,
     ) -> Arc<Self> {
         Arc::new_cyclic(|this| Self {
             cluster: Arc::clone(cluster),
@@ -125,6 +137,8 @@ impl Transactions {
             items: Arc::clone(items),
             running: Arc::default(),
             contention: Contention::default(),
+            spread,
+            fenced: Mutex::default(),
             this: Weak::clone(this),
         })
     }
@@ -160,6 +174,10 @@ impl Transactions {
                 let deadline = deadline_in(message.deadline_millis);
                 let versions = self.versions_as_leader(&message, deadline).await?;
                 Ok(TransactionAnswer::Versions(versions))
+            }
+            TransactionRequest::Recall(message) => {
+                let deadline = deadline_in(message.deadline_millis);
+                Ok(TransactionAnswer::Recalled(self.recall_as_leader(message, deadline).await?))
             }
             TransactionRequest::OldestLock { group, deadline_millis } => {
                 let deadline = deadline_in(deadline_millis);

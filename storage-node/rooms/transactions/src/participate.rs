@@ -16,6 +16,7 @@ use stator_engine::Keyspace;
 use stator_group::changes::Changes;
 use stator_group::latch::Latch;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
+use stator_group::locks::{LockWait, Owner, WAIT_MAX};
 use stator_group::transaction_rows::{LockRow, LockedChange, decode, lock_key, lock_write};
 use stator_replication::{GroupId, PartitionId, RequestId};
 use stator_table::Image;
@@ -25,7 +26,6 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::Transactions;
 use super::decide::{Decided, Denial, keys_of};
-use super::prepare::WAIT_MAX;
 
 /// Bytes of changes in one command. The next change begins another command. A message to another node holds 32 MiB, and one
 /// item with all its index entries and images is at most some 10 MiB.
@@ -42,14 +42,17 @@ impl Transactions {
         let ready = self.ready_actions(&message.actions, deadline).await?;
         let wait_millis = message.actions.iter().map(ActionMessage::wait_millis).min();
         let wait = Duration::from_millis(wait_millis.unwrap_or(0).into()).min(WAIT_MAX);
-        let (keys, until) = (keys_of(&ready), Instant::now() + wait);
-        let latches = local.lead()?.latch_unlocked(&keys, message.attempt, until, deadline).await?;
+        let (keys, wait) = (keys_of(&ready), LockWait::Until(Instant::now() + wait));
+        let owner =
+            Some(Owner { record: message.attempt.record, coordinator: message.coordinator });
+        let latches = local.lead()?.latch_unlocked(&keys, owner, wait, deadline).await?;
         let leader = local.lead()?;
         let request_id = prepare_id(message.attempt, message.group);
         if let Some(first) = leader.repeated(request_id)? {
             return Ok(first);
         }
-        let (decided, grant) = match self.decide_actions(&leader, message.attempt, &ready)? {
+        let asker = (message.attempt, message.coordinator);
+        let (decided, grant) = match self.decide_actions(&leader, asker, &ready, None)? {
             Ok(granted) => granted,
             Err(denial) => {
                 drop(latches);
@@ -149,7 +152,7 @@ impl Transactions {
             if let Some(hlc) = commit
                 && let Some(decided) = self.locked_change(leader, &key, &row, deadline).await?
             {
-                let changes = self.changes(&[decided], hlc)?;
+                let changes = self.changes(&*self.cluster.engine, &[decided], hlc)?;
                 if !chunk.is_empty()
                     && chunk.size_bytes() + changes.size_bytes() > COMMAND_SIZE_BYTES_MAX
                 {
@@ -216,7 +219,7 @@ impl Transactions {
 }
 
 /// Partition and key of each item.
-pub(super) fn items_of(decided: &[Decided]) -> impl Iterator<Item = (PartitionId, Bytes)> {
+fn items_of(decided: &[Decided]) -> impl Iterator<Item = (PartitionId, Bytes)> {
     decided.iter().map(|one| (one.led.partition().partition_id, one.key.clone()))
 }
 

@@ -12,6 +12,7 @@ use stator_catalog::message::transactions::{
 };
 use stator_core::routing::{RouteError, millis_until};
 use stator_group::faults::{self, Fault};
+use stator_group::locks::WAIT_MAX;
 use stator_items::write_message::key_of_message;
 use stator_model::error::{CancellationCode, CancellationReason};
 use stator_replication::GroupId;
@@ -22,8 +23,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Transactions;
 use super::gather::ByGroup;
 
-/// How long an attempt waits in one group. A router repeats a message that has no answer after 1.5 s.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long an attempt may spend on contended groups. That leaves the other groups 1.5 s of the time for all locks.
 const WAITS_MAX: Duration = Duration::from_secs(2);
 /// An attempt that has spent longer on contended groups is not repeated. The waits of both would reach the request's deadline.

@@ -3,8 +3,10 @@
 //! The leader of one group reads its items from one snapshot, which is one moment. Items of several groups are read twice.
 //! An item that was neither locked nor changed between the two reads was the same at every moment in between. So all items
 //! were as read at the moment when the first reads had ended and the second had not begun. A transaction that is visible in
-//! one group and not yet in another still has its lock there. Any lock or change is a conflict, which the caller learns at
-//! once.
+//! one group and not yet in another still has its lock there.
+//!
+//! A first read waits for its turn at a locked item. If the second read finds a lock or a change, everything is read again, and that
+//! group becomes the *pivot*: it is read only once, between the two reads of the others. So one busy group causes no conflict.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +18,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ReadVersionsMessage, Version};
 use stator_core::routing::RouteError;
 use stator_engine::{EngineSnapshot, Keyspace};
+use stator_group::locks::{LockWait, WAIT_MAX};
 use stator_group::state::deletion_mark_of;
 use stator_group::transaction_rows::lock_key;
 use stator_kit::task::boxed;
@@ -67,20 +70,9 @@ impl Transactions {
         keys: &[(Arc<Table>, PrimaryKey)],
         deadline: Instant,
     ) -> Result<Vec<Option<StoredItem>>, RouteError> {
-        let mut groups = by_group(keys)?;
+        let groups = by_group(keys)?;
         self.admit_reads(keys)?;
-        let first = self.look(&groups, keys.len(), deadline).await?;
-        let mut conflicts: Vec<bool> = first.iter().map(|version| version.is_locked).collect();
-        // A known conflict needs no second look.
-        if groups.len() > 1 && !conflicts.contains(&true) {
-            for group in &mut groups {
-                group.message.with_items = false;
-            }
-            let second = self.look(&groups, keys.len(), deadline).await?;
-            for (conflict, (before, after)) in conflicts.iter_mut().zip(first.iter().zip(&second)) {
-                *conflict = differ(before, after);
-            }
-        }
+        let (first, conflicts) = self.read_at_one_moment(&groups, keys.len(), deadline).await?;
         if conflicts.contains(&true) {
             for ((table, _), _) in keys.iter().zip(&conflicts).filter(|(_, conflict)| **conflict) {
                 self.cluster.metrics.conflicted(&table.row.name);
@@ -125,23 +117,60 @@ impl Transactions {
         Ok(())
     }
 
-    async fn look(
+    /// Returns the `count` items of `groups`, and for each whether a conflict has remained.
+    async fn read_at_one_moment(
         &self,
         groups: &[GroupReads],
         count: usize,
         deadline: Instant,
-    ) -> Result<Vec<Version>, RouteError> {
-        let asked = groups.iter().map(|group| self.cluster.route(&group.message, deadline));
-        let answers = try_join_all(asked).await?;
-        let mut versions = vec![Version::default(); count];
-        for (group, answer) in groups.iter().zip(answers) {
-            for (place, version) in group.places.iter().zip(answer) {
-                if let Some(slot) = versions.get_mut(*place) {
-                    *slot = version;
+    ) -> Result<(Vec<Version>, Vec<bool>), RouteError> {
+        let until = Instant::now() + WAIT_MAX;
+        let mut pivot = groups.first().filter(|_| groups.len() == 1);
+        loop {
+            let is_other = |group: &&GroupReads| {
+                pivot.is_none_or(|it| it.message.group != group.message.group)
+            };
+            let others = Vec::from_iter(groups.iter().filter(is_other));
+            let mut versions = vec![Version::default(); count];
+            for part in [&*others, pivot.as_slice()] {
+                for (place, version) in self.look(part, true, deadline).await? {
+                    put(&mut versions, place, version);
                 }
             }
+            let mut conflicts = Vec::from_iter(versions.iter().map(|version| version.is_locked));
+            // The leader has waited for such a lock in vain.
+            if conflicts.contains(&true) {
+                return Ok((versions, conflicts));
+            }
+            for (place, after) in self.look(&others, false, deadline).await? {
+                put(
+                    &mut conflicts,
+                    place,
+                    versions.get(place).is_none_or(|before| differ(before, &after)),
+                );
+            }
+            let has_conflict = |place: &usize| conflicts.get(*place) == Some(&true);
+            pivot = others.into_iter().find(|group| group.places.iter().any(has_conflict));
+            if pivot.is_none() || Instant::now() >= until {
+                return Ok((versions, conflicts));
+            }
         }
-        Ok(versions)
+    }
+
+    /// Reads the items of `groups` at the same time, and returns each with its place.
+    async fn look(
+        &self,
+        groups: &[&GroupReads],
+        with_items: bool,
+        deadline: Instant,
+    ) -> Result<Vec<(usize, Version)>, RouteError> {
+        let messages =
+            groups.iter().map(|it| ReadVersionsMessage { with_items, ..it.message.clone() });
+        let messages = Vec::from_iter(messages);
+        let answers =
+            try_join_all(messages.iter().map(|it| self.cluster.route(it, deadline))).await?;
+        let places = groups.iter().flat_map(|group| group.places.iter().copied());
+        Ok(places.zip(answers.into_iter().flatten()).collect())
     }
 
     /// Reads items with their versions, as the leader of their group.
@@ -153,8 +182,17 @@ impl Transactions {
         let local = self.cluster.local_group(message.group)?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
+        let keys = Vec::from_iter(message.keys.iter().map(|(_, key)| key.clone()));
+        let mut latches = Vec::new();
+        if message.with_items && leader.locked_key(&keys, None)?.is_some() {
+            latches =
+                leader.latch_unlocked(&keys, None, LockWait::WhileLocksChange, deadline).await?;
+            // The wait may have outlasted the term.
+            local.lead_in(leader.term())?;
+        }
         // Before the check, so that it has the items of every partition that has not ended.
         let state = self.cluster.engine.snapshot();
+        drop(latches);
         for (partition, key) in &message.keys {
             if leader.known(*partition)?.is_over() {
                 return Err(Refusal::StaleRoute);
@@ -187,6 +225,10 @@ fn version(
         hlc: hlc.0,
         is_locked,
     })
+}
+
+fn put<T>(all: &mut [T], place: usize, value: T) {
+    *all.get_mut(place).expect("each key has a place") = value;
 }
 
 /// Whether an item may have changed between two reads.

@@ -163,7 +163,7 @@ impl Transactions {
             match record {
                 Some(record) if may_have_locks(record, &oldest) => continue,
                 // The token may be in use again.
-                Some(_) if self.running.has_any(due.record) => continue,
+                Some(_) if self.running.has_any(group, due.record) => continue,
                 Some(_) if self.due_record(group, *due)?.is_none() => {}
                 Some(_) => changes.add_row(record_removal(group, due.record)),
                 None => {}

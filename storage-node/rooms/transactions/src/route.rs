@@ -20,7 +20,7 @@ use stator_model::error::ApiError;
 use stator_replication::{GroupId, RequestId};
 use stator_table::keys::StorageId;
 use tokio::time::Instant;
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{TransactAction, TransactWrite, Transactions};
 
@@ -65,22 +65,11 @@ impl Transactions {
             call_id: named.unwrap_or(request_id),
             record,
             fingerprint,
-            coordinator: token.and_then(|_| self.group_of_token(record)),
+            has_token: token.is_some(),
+            coordinator: None,
         };
         let earlier = EarlierAttempts::of(call);
         Ok(self.cluster.write_finally(&mut transaction, earlier, deadline).await?)
-    }
-
-    /// The group that coordinates transactions with a token. It does not depend on their items, so a repeated request finds
-    /// the first one. Each data group hashes the record with its own id, and the greatest hash wins. Only the groups with which the
-    /// cluster began take part: a later one would not know the tokens that are in use.
-    fn group_of_token(&self, record: u128) -> Option<GroupId> {
-        let groups = (0..).map(GroupId).take(self.cluster.identity.founding.groups.len());
-        groups.filter(|group| *group != GroupId::META).max_by_key(|group| {
-            let mut bytes = record.to_be_bytes().to_vec();
-            bytes.extend_from_slice(&group.0.to_be_bytes());
-            xxh3_64(&bytes)
-        })
     }
 }
 
@@ -95,7 +84,9 @@ struct ClientTransaction<'a> {
     call_id: RequestId,
     record: u128,
     fingerprint: u128,
-    /// The same for all attempts, even if items move: only this group knows whether an earlier one has happened.
+    has_token: bool,
+    /// The group of the last attempt. Without a token it stays, even if items move: only this group knows whether an earlier attempt
+    /// has happened. The next coordinator of a token asks the former one.
     coordinator: Option<GroupId>,
 }
 
@@ -115,10 +106,12 @@ impl ClientTransaction<'_> {
             }
         }
         let actions = messages(&self.request.actions, &self.tables)?;
-        // If surely none has, the request begins anew without a group that is ending. The group of a token never is.
-        if !is_unknown
+        if self.has_token {
+            self.coordinator = Some(self.transactions.coordination(self.record).group);
+        } else if !is_unknown
             && self.coordinator.is_some_and(|id| cluster.catalog.current().ending.contains(&id))
         {
+            // No attempt has happened, so the request begins anew without the group that is ending.
             // The attempts of one record are ordered by the terms of one group.
             self.request_id = cluster.request_id();
             self.record = self.request_id.0;

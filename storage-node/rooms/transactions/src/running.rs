@@ -19,17 +19,15 @@ const RUNNING_MAX: usize = 4096;
 /// The result of an attempt.
 pub(crate) type Ran = Result<TransactWritten, Refusal>;
 
-/// The attempts that this node coordinates, by the id of their record.
+/// The attempts that this node coordinates, by their group and the id of their record.
 #[derive(Debug, Default)]
 pub struct Running {
-    by_record: Mutex<BTreeMap<u128, Entry>>,
+    by_record: Mutex<BTreeMap<(GroupId, u128), Entry>>,
 }
 
 /// A registered attempt, with the channel that carries its result.
 #[derive(Debug)]
 struct Entry {
-    /// The group that coordinates it.
-    group: GroupId,
     attempt: Attempt,
     request_id: RequestId,
     fingerprint: u128,
@@ -40,6 +38,7 @@ struct Entry {
 #[derive(Debug)]
 pub struct Registration {
     running: Arc<Running>,
+    group: GroupId,
     pub(crate) attempt: Attempt,
     result: watch::Sender<Option<Ran>>,
 }
@@ -70,7 +69,7 @@ impl Running {
         fingerprint: u128,
     ) -> Entered {
         let mut by_record = self.by_record.lock();
-        if let Some(entry) = by_record.get(&attempt.record)
+        if let Some(entry) = by_record.get(&(group, attempt.record))
             && entry.attempt.term == attempt.term
         {
             if entry.request_id == request_id {
@@ -83,24 +82,27 @@ impl Running {
             return Entered::Full;
         }
         let (result, receiver) = watch::channel(None);
-        let entry = Entry { group, attempt, request_id, fingerprint, result: receiver };
-        by_record.insert(attempt.record, entry);
-        Entered::First(Arc::new(Registration { running: Arc::clone(self), attempt, result }))
+        let entry = Entry { attempt, request_id, fingerprint, result: receiver };
+        by_record.insert((group, attempt.record), entry);
+        Entered::First(Arc::new(Registration { running: Arc::clone(self), group, attempt, result }))
     }
 
     /// Whether any attempt for the record is registered.
-    pub(crate) fn has_any(&self, record: u128) -> bool {
-        self.by_record.lock().contains_key(&record)
+    pub(crate) fn has_any(&self, group: GroupId, record: u128) -> bool {
+        self.by_record.lock().contains_key(&(group, record))
     }
 
     /// Whether any attempt is registered that `group` coordinates.
     pub fn has_of_group(&self, group: GroupId) -> bool {
-        self.by_record.lock().values().any(|entry| entry.group == group)
+        self.by_record.lock().keys().any(|(of, _)| *of == group)
     }
 
     /// Whether the attempt is registered.
-    pub(crate) fn has(&self, attempt: Attempt) -> bool {
-        self.by_record.lock().get(&attempt.record).is_some_and(|entry| entry.attempt == attempt)
+    pub(crate) fn has(&self, group: GroupId, attempt: Attempt) -> bool {
+        self.by_record
+            .lock()
+            .get(&(group, attempt.record))
+            .is_some_and(|entry| entry.attempt == attempt)
     }
 }
 
@@ -122,8 +124,9 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         let mut by_record = self.running.by_record.lock();
-        if by_record.get(&self.attempt.record).is_some_and(|entry| entry.attempt == self.attempt) {
-            by_record.remove(&self.attempt.record);
+        let key = (self.group, self.attempt.record);
+        if by_record.get(&key).is_some_and(|entry| entry.attempt == self.attempt) {
+            by_record.remove(&key);
         }
     }
 }
@@ -143,7 +146,7 @@ mod tests {
         else {
             panic!("nothing runs yet");
         };
-        assert!(running.has(attempt(1, 1)));
+        assert!(running.has(GroupId(1), attempt(1, 1)));
         assert!(matches!(
             running.enter(GroupId(1), attempt(1, 2), RequestId(10), 7),
             Entered::Same(_)
@@ -163,7 +166,7 @@ mod tests {
             Some(Err(Refusal::NotExecuted)),
             "whoever comes late still sees it"
         );
-        assert!(!running.has(attempt(1, 1)));
+        assert!(!running.has(GroupId(1), attempt(1, 1)));
     }
 
     #[test]
@@ -175,9 +178,9 @@ mod tests {
         };
         let in_the_log = Arc::clone(&first);
         first.publish(Err(Refusal::Unknown));
-        assert!(running.has(attempt(1, 1)));
+        assert!(running.has(GroupId(1), attempt(1, 1)));
         drop(in_the_log);
-        assert!(!running.has(attempt(1, 1)));
+        assert!(!running.has(GroupId(1), attempt(1, 1)));
     }
 
     #[test]
@@ -190,6 +193,6 @@ mod tests {
             panic!("the term is over");
         };
         drop(old);
-        assert!(running.has(new.attempt), "the old one's end is not its");
+        assert!(running.has(GroupId(1), new.attempt), "the old one's end is not its");
     }
 }

@@ -8,6 +8,7 @@ use stator_core::options::Upkeep;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::Database;
 use stator_formats::FormatLevel;
+use stator_replication::GroupId;
 use tokio::time::{Instant, sleep};
 
 use stator_harness::{Surroundings, TestNodes, simulate, write};
@@ -34,7 +35,12 @@ fn a_node_that_stays_away_is_rebuilt_elsewhere_and_gets_replicas_when_it_returns
             let groups: Vec<bool> = groups.collect();
             (groups.len() == 4).then(|| groups.into_iter().filter(|votes| *votes).count())
         };
-        let is_even = || nodes.nodes.iter().all(|node| replicas(node) == Some(3));
+        // The nine replicas of the data groups are even, and the meta group does not count.
+        let of_data = |node: &Database| {
+            let is_meta_voter = node.cluster.groups.get(GroupId::META).unwrap().replica.is_voter();
+            replicas(node)?.checked_sub(usize::from(is_meta_voter))
+        };
+        let is_even = || nodes.nodes.iter().all(|node| matches!(of_data(node), Some(2 | 3)));
         let put_all = async |value: &str| {
             for key in 0..20 {
                 let put = write(&table, &format!("k{key}"), Some(&[("v", value)]));
@@ -44,9 +50,10 @@ fn a_node_that_stays_away_is_rebuilt_elsewhere_and_gets_replicas_when_it_returns
         nodes.eventually("even", is_even).await;
         put_all("before").await;
 
+        let before = replicas(away);
         nodes.cut_off(2, true);
         sleep(REBUILD_AFTER - Duration::from_secs(2)).await;
-        assert_eq!(replicas(away), Some(3), "it may just restart");
+        assert_eq!(replicas(away), before, "it may just restart");
         nodes.eventually("rebuilt", || replicas(away) == Some(0)).await;
         // The cluster survives a second fault.
         nodes.cut_off(1, true);

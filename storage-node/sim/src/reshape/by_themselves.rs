@@ -83,10 +83,10 @@ fn a_hot_partition_key_is_split_by_sort_key_unless_the_table_has_a_local_index()
 
 #[test]
 #[ignore = "cargo xtask test --extended"]
-fn warm_throughput_makes_partitions_and_groups_ahead_of_time_but_not_on_the_first_level() {
+fn warm_throughput_makes_partitions_ahead_of_time_but_not_on_the_first_level() {
     simulate(async {
         for (level, partitions, groups) in
-            [(FormatLevel::RESHAPES, 16, 6), (FormatLevel::FIRST, 4, 3)]
+            [(FormatLevel::RESHAPES, 16, 3), (FormatLevel::FIRST, 4, 3)]
         {
             let nodes = start(level, 1 << 30, 1_000, 1_000).await;
             let (table, node) = (create(&nodes, false, false).await, &nodes.nodes[0]);

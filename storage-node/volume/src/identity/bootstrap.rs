@@ -81,8 +81,8 @@ pub struct BootstrapOptions {
     pub region: String,
     /// The cluster's account id. A volume of another account is refused.
     pub account_id: String,
-    /// The number of data groups of a new cluster.
-    pub groups: u32,
+    /// The number of data groups of a new cluster. `None` for one for every three nodes.
+    pub groups: Option<u32>,
     /// The newest level of formats that this program knows.
     pub newest_level: FormatLevel,
     /// The level with which a new cluster begins, if all founders know it; `newest_level` at most.

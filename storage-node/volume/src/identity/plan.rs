@@ -37,10 +37,16 @@ pub(super) fn identity_in(
     })
 }
 
+/// Returns the number of data groups of a new cluster without `--groups`: the fewest that give each node a replica.
+pub(super) fn default_groups(nodes: usize) -> u32 {
+    u32::try_from(nodes.div_ceil(VOTERS_MAX)).unwrap_or(u32::MAX)
+}
+
 /// The voters of the meta group and of `groups` data groups, the preferred leader first.
 ///
 /// The nodes stand in a ring that takes one from each rack in turn, so that three neighbours stand in three racks where
-/// there are that many. Each data group begins one place further, so that leaders are spread evenly.
+/// there are that many. The data groups begin at even distances in the ring, so that few groups reach all nodes, and
+/// many have their leaders on all of them.
 pub(super) fn place_groups(nodes: &[FoundingNode], groups: u32) -> Vec<Vec<NodeId>> {
     let mut racks: Vec<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
     racks.sort_unstable();
@@ -64,7 +70,8 @@ pub(super) fn place_groups(nodes: &[FoundingNode], groups: u32) -> Vec<Vec<NodeI
             .copied()
             .collect()
     };
-    (0..=groups as usize).map(|group| voters_at(group.saturating_sub(1))).collect()
+    let stride = ring.len().div_ceil(groups.max(1) as usize).min(VOTERS_MAX);
+    (0..=groups as usize).map(|group| voters_at(group.saturating_sub(1) * stride)).collect()
 }
 
 #[cfg(test)]
@@ -72,6 +79,19 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn the_default_groups_reach_every_node_and_have_different_leaders() {
+        for count in 1..=30 {
+            let node =
+                |id| FoundingNode { node_id: NodeId(id), name: String::new(), rack: String::new() };
+            let nodes = Vec::from_iter((1..=count).map(node));
+            let groups = place_groups(&nodes, default_groups(nodes.len())).split_off(1);
+            assert_eq!(BTreeSet::from_iter(groups.concat()).len(), nodes.len());
+            assert_eq!(BTreeSet::from_iter(groups.iter().map(|it| it[0])).len(), groups.len());
+            assert_eq!(groups.len() as u64, count.div_ceil(3));
+        }
+    }
 
     #[test]
     fn six_nodes_in_three_racks_give_every_group_three_racks() {

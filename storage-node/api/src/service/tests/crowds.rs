@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use stator_core::options::Upkeep;
 use stator_database::Database;
 use stator_formats::FormatLevel;
-use stator_harness::{TestNodes, simulate};
+use stator_harness::{GROUPS, TestNodes, simulate, write};
 use stator_model::error::{ApiError, ErrorCode};
 use stator_throughput::hot_keys::RuleKind;
 use tokio::time::{Instant, sleep};
@@ -44,10 +44,16 @@ async fn late_errors(node: &Arc<Database>, operation: &str, request: Value) -> V
 fn transactions_that_wait_for_locks_in_vain_are_throttled_and_reported() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
-        nodes.create_table(TABLE).await;
-        let node = &nodes.nodes[0];
+        let (table, node) = (nodes.create_table(TABLE).await, &nodes.nodes[0]);
+        // Only transactions across groups take locks.
+        let group_of = |account: &usize| {
+            let key = write(&table, &account.to_string(), None).key;
+            table.partition_for(&key).unwrap().group_id
+        };
+        let accounts = GROUPS.map(|group| (0..100).find(|it| group_of(it) == group).unwrap());
         let transfer = |client: usize| {
-            let updates = [client % 3, (client + 1) % 3].map(|it| json!({"Update": count_in(it)}));
+            let updates =
+                [client, client + 1].map(|at| json!({"Update": count_in(accounts[at % 3])}));
             late_errors(node, "TransactWriteItems", json!({"TransactItems": updates}))
         };
         let status = async {

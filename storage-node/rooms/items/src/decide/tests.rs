@@ -17,13 +17,13 @@ use super::*;
 
 const NOW: i64 = 1_800_000_000;
 const ATTEMPT: Attempt = Attempt { record: 1, term: 2, number: 3 };
-const ACTION: Asker<'_> = Asker::Transaction { attempt: ATTEMPT, check_only: false };
-const CHECK: Asker<'_> = Asker::Transaction { attempt: ATTEMPT, check_only: true };
+const ACTION: Asker<'_> = Asker::Transaction { attempt: (ATTEMPT, GroupId(1)), check_only: false };
+const CHECK: Asker<'_> = Asker::Transaction { attempt: (ATTEMPT, GroupId(1)), check_only: true };
 const EXPIRY: Asker<'_> = Asker::Expiry { attribute: "until", now_seconds: NOW };
 
 /// A leader with these answers, which notes the questions.
 struct Leader {
-    locked_by: Option<Attempt>,
+    locked_by: Option<(Attempt, GroupId)>,
     item: Option<Item>,
     /// The question that gets a refusal.
     refuses: &'static str,
@@ -40,7 +40,7 @@ impl Leader {
     }
 
     fn locked_by(attempt: Attempt) -> Self {
-        Self { locked_by: Some(attempt), ..Self::with(None) }
+        Self { locked_by: Some((attempt, GroupId(1))), ..Self::with(None) }
     }
 
     fn ask(&self, question: &'static str) -> Result<(), ApiError> {
@@ -55,7 +55,7 @@ impl Knowledge for Leader {
         Ok(())
     }
 
-    fn lock_holder(&self) -> Result<Option<Attempt>, Refusal> {
+    fn lock_holder(&self) -> Result<Option<(Attempt, GroupId)>, Refusal> {
         self.ask("lock").unwrap();
         Ok(self.locked_by)
     }

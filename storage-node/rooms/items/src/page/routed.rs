@@ -7,8 +7,9 @@ use stator_catalog::Table;
 use stator_catalog::message::{DataAnswer, DataRequest, PageMessage, PageOutcome, Refusal};
 use stator_catalog::rows::PartitionRow;
 use stator_core::Cluster;
-use stator_core::routing::{Routed, deadline_in};
+use stator_core::routing::{RouteError, Routed, deadline_in};
 use stator_group::stage::check_whole;
+use stator_group::state::is_retired;
 use stator_model::error::ApiError;
 use stator_model::expression::{
     ConditionExpression, ExpressionContext, ExpressionKind, ProjectionExpression,
@@ -33,10 +34,26 @@ pub(super) struct RoutedPage<'a> {
     pub(super) room: PageBudget,
 }
 
+/// As what this node reads a page.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Leader,
+    /// A follower that has applied the leader's read index.
+    CurrentFollower,
+    AnyReplica,
+}
+
+impl Source {
+    /// Returns the replica to which a router sends `query`.
+    fn routed(query: &PageQuery) -> Self {
+        if query.consistent { Self::Leader } else { Self::AnyReplica }
+    }
+}
+
 impl Items {
     async fn page_here(
         &self,
-        (table, partition): (&Table, &PartitionRow),
+        (table, partition, source): (&Table, &PartitionRow, Source),
         range: &KeyRange,
         query: &PageQuery,
         room: PageBudget,
@@ -44,7 +61,7 @@ impl Items {
         deadline: Instant,
     ) -> Result<PageOutcome, Refusal> {
         let local = self.cluster.local_group(partition.group_id)?;
-        if query.consistent {
+        if source == Source::Leader {
             local.replica.read_index(deadline).await?;
             local.lead()?.check(partition)?;
         } else {
@@ -56,10 +73,15 @@ impl Items {
         // One snapshot, so that the entries of an index fit their items.
         let state = self.cluster.engine.snapshot();
         check_whole(&*state, local.replica.id(), partition.partition_id, partition.epoch)?;
+        if source == Source::CurrentFollower
+            && is_retired(&*state, local.replica.id(), partition.partition_id)?
+        {
+            return Err(Refusal::StaleRoute);
+        }
         let key = self.cluster.serving_key(table)?;
         let outcome =
             evaluate_page(&*state, (table, &key), range, query, room, fetch, deadline).await;
-        if !query.consistent {
+        if source != Source::Leader {
             local.check_readable()?;
         }
         outcome
@@ -89,7 +111,35 @@ impl Items {
             first_always: message.first_always,
         };
         let query = from_message(message).map_err(|error| Refusal::api(&error))?;
-        self.page_here((&table, &partition), &range, &query, room, fetch, deadline).await
+        self.page_here(
+            (&table, &partition, Source::routed(&query)),
+            &range,
+            &query,
+            room,
+            fetch,
+            deadline,
+        )
+        .await
+    }
+}
+
+impl RoutedPage<'_> {
+    /// Reads the page from this node's replica if that can be current, and else from another node.
+    pub(super) async fn read(&self, deadline: Instant) -> Result<PageOutcome, RouteError> {
+        if self.query.consistent
+            && let Some(local) = self.items.readable(self.partition.group_id)
+            && local.replica.follower_read_index(deadline).await
+            && let Ok(outcome) = Box::pin(self.read_here(Source::CurrentFollower, deadline)).await
+        {
+            stator_kit::trace::record_group(self.partition.group_id.0);
+            return Ok(outcome);
+        }
+        self.items.cluster.route(self, deadline).await
+    }
+
+    async fn read_here(&self, source: Source, deadline: Instant) -> Result<PageOutcome, Refusal> {
+        let (place, fetch) = ((self.source.table, self.partition, source), self.source.fetch());
+        self.items.page_here(place, &self.range, self.query, self.room, fetch, deadline).await
     }
 }
 
@@ -113,17 +163,7 @@ impl Routed for RoutedPage<'_> {
     }
 
     async fn local(&self, _: &Cluster, deadline: Instant) -> Result<PageOutcome, Refusal> {
-        let (query, fetch) = (self.query, self.source.fetch());
-        self.items
-            .page_here(
-                (self.source.table, self.partition),
-                &self.range,
-                query,
-                self.room,
-                fetch,
-                deadline,
-            )
-            .await
+        self.read_here(Source::routed(self.query), deadline).await
     }
 
     fn request(&self, deadline_millis: u32) -> DataRequest {

@@ -8,6 +8,8 @@
 //! 4. Some nodes have more replicas than others.
 //! 5. Some nodes are the preferred leaders of more groups than others.
 //!
+//! The last two rules count only data groups. The meta group is small, and every node follows it.
+//!
 //! A voter is exchanged for another one, so a group keeps its number of replicas. The exception is a paused replica that its full node
 //! gives up (ADR 0065): it leaves at once, and the second rule adds a voter when a node has space.
 //! A node that does not answer keeps its replicas for a while, because it may just restart. It gets no new ones.
@@ -27,6 +29,7 @@ use stator_catalog::CatalogState;
 use stator_catalog::rows::{GroupRow, Row as _, group_key};
 use stator_core::change::Change;
 use stator_replication::{GroupId, NodeId};
+use stator_reshape::balance::NewGroup;
 
 use self::relief::{Ways, relief};
 
@@ -155,17 +158,24 @@ pub(crate) fn next_assignment(state: &CatalogState, seen: &Observed) -> Option<A
 }
 
 /// The voters of a new group. `None` while a group is still to get its voters, or too few nodes are ready.
-pub fn founders(state: &CatalogState, seen: &Observed) -> Option<Vec<NodeId>> {
+pub fn founders(state: &CatalogState, seen: &Observed, new: NewGroup) -> Option<Vec<NodeId>> {
     if !state.groups.values().all(|row| seen.has_voters(row)) {
         return None;
     }
-    let (map, new) =
+    let (map, row) =
         (Map::new(state, seen), GroupRow { group_id: GroupId(u32::MAX), voters: Vec::new() });
     let mut voters = Vec::new();
-    while voters.len() < VOTERS {
-        voters.push(map.best(&new, &voters)?);
+    match new {
+        NewGroup::OnLightNodes => {
+            while voters.len() < VOTERS {
+                voters.push(map.best(&row, &voters)?);
+            }
+        }
+        NewGroup::Beside(group) => voters.clone_from(&state.groups.get(&group)?.voters),
     }
-    Some(voters)
+    let led = map.led();
+    voters.sort_by_key(|voter| led.get(voter));
+    voters.iter().all(|voter| map.stays(*voter) && map.may_take(&row, *voter)).then_some(voters)
 }
 
 /// Whether a leaving node has no replica left but that of the meta group, which every node follows.
@@ -182,7 +192,7 @@ struct Map<'a> {
     seen: &'a Observed,
     /// The racks of the nodes that stay in the cluster and are not lost.
     racks: BTreeMap<NodeId, &'a str>,
-    /// How many groups each of them votes in, by the catalog.
+    /// How many data groups each of them votes in, by the catalog.
     replicas: BTreeMap<NodeId, usize>,
     /// The groups that have the catalog's voters, and whose leader may send another replica.
     free: Vec<&'a GroupRow>,
@@ -210,7 +220,7 @@ impl<'a> Map<'a> {
             .values()
             .flat_map(|row| row.voters.iter().map(|node| (row.group_id, *node)))
         {
-            replicas.entry(node).and_modify(|count| *count += 1);
+            replicas.entry(node).and_modify(|count| *count += usize::from(group != GroupId::META));
             if !seen.votes(group, node) {
                 *receiving.entry(node).or_default() += 1;
                 seen.leaders
@@ -335,7 +345,7 @@ impl<'a> Map<'a> {
     fn move_replica(&self) -> Option<Assignment> {
         let mut light = Vec::from_iter(self.replicas.iter().map(|(node, count)| (*count, *node)));
         light.sort_unstable();
-        let movable = self.free.iter().filter(|row| self.may_move(row));
+        let movable = self.free.iter().filter(|row| has_data(row) && self.may_move(row));
         let heavy = movable.flat_map(|row| {
             row.voters.iter().filter_map(|from| Some((*self.replicas.get(from)?, *from, *row)))
         });
@@ -372,7 +382,7 @@ impl<'a> Map<'a> {
             return None;
         }
         let mut ways = Ways::new();
-        for row in self.state.groups.values() {
+        for row in self.data_groups() {
             let present = self.racks_of(&row.voters);
             for way in self.exchanges(row).filter(|way| self.racks_of(&way.voters) >= present) {
                 let reason = "another node has fewer replicas";
@@ -383,17 +393,26 @@ impl<'a> Map<'a> {
         relief(&self.replicas, ways, REPLICA_STEPS_MAX)
     }
 
-    fn spread_leaders(&self) -> Option<Assignment> {
+    fn data_groups(&self) -> impl Iterator<Item = &'a GroupRow> {
+        self.state.groups.values().filter(|row| has_data(row))
+    }
+
+    /// Returns of how many data groups each node is the preferred leader.
+    fn led(&self) -> BTreeMap<NodeId, usize> {
         let mut led: BTreeMap<NodeId, usize> = self.racks.keys().map(|node| (*node, 0)).collect();
-        let first_of = |row: &GroupRow| row.voters.first().copied();
-        for leader in self.state.groups.values().filter_map(first_of) {
-            led.entry(leader).and_modify(|groups| *groups += 1);
+        for leader in self.data_groups().filter_map(|row| row.voters.first()) {
+            led.entry(*leader).and_modify(|groups| *groups += 1);
         }
+        led
+    }
+
+    fn spread_leaders(&self) -> Option<Assignment> {
+        let led = self.led();
         if is_even(&led) {
             return None;
         }
         let mut ways = Ways::new();
-        for row in self.state.groups.values() {
+        for row in self.data_groups() {
             let Some((leader, others)) = row.voters.split_first() else { continue };
             let can_lead = |node: &&NodeId| self.stays(**node) && self.seen.is_ready(**node);
             for next in others.iter().filter(can_lead) {
@@ -472,6 +491,10 @@ impl<'a> Map<'a> {
     fn racks_of(&self, voters: &[NodeId]) -> usize {
         voters.iter().filter_map(|node| self.racks.get(node)).collect::<BTreeSet<_>>().len()
     }
+}
+
+fn has_data(row: &GroupRow) -> bool {
+    row.group_id != GroupId::META
 }
 
 fn in_place_of(voters: &[NodeId], from: NodeId, to: NodeId) -> Vec<NodeId> {

@@ -12,15 +12,16 @@ use crate::plan::{begun, finished, handing_over};
 const LIMITS: PartitionLimits =
     PartitionLimits { size_bytes: 1_000, writes: 100, window: Duration::from_secs(1) };
 
-/// One table whose items and requests are spread evenly over the hashes.
+/// One table whose items and requests are spread evenly over the hashes. All groups have all nodes.
+///
+/// `storage-node/sim/src/scale` has the model in which groups come and go.
 struct World {
     state: CatalogState,
     counters: CountersRow,
     size_bytes: u64,
     heat: u64,
     now_millis: u64,
-    /// Bytes of all moves.
-    moved: u64,
+    spread: Spread,
 }
 
 impl World {
@@ -34,7 +35,8 @@ impl World {
             ..CatalogState::default()
         };
         let counters = CountersRow { next_partition_id: PartitionId(2), ..CountersRow::default() };
-        let mut world = Self { state, counters, size_bytes: 0, heat: 0, now_millis: 0, moved: 0 };
+        let spread = Spread::AsNeeded;
+        let mut world = Self { state, counters, size_bytes: 0, heat: 0, now_millis: 0, spread };
         (0..=groups).for_each(|_| world.add_group());
         world.set(TableRow { global_indexes: Vec::new(), ..orders(1).row });
         world
@@ -44,7 +46,10 @@ impl World {
         let group_id = u32::try_from(self.state.groups.len()).unwrap();
         Arc::make_mut(&mut self.state.groups).insert(
             GroupId(group_id),
-            GroupRow { group_id: GroupId(group_id), voters: Vec::new() },
+            GroupRow {
+                group_id: GroupId(group_id),
+                voters: self.state.nodes.keys().copied().collect(),
+            },
         );
     }
 
@@ -85,20 +90,14 @@ impl World {
                 shunned: &BTreeSet::new(),
                 now_millis: self.now_millis,
                 stream_horizon_millis: 0,
+                need: &Need { spread: self.spread, ..Need::default() },
             };
-            if needs_group(&self.state, seen) {
-                self.add_group();
-                continue;
-            }
-            let Some((table, desired)) = desired_reshapes(&self.state, seen).pop() else {
+            let Some((table, desired)) = decide(&self.state, seen).reshapes.pop() else {
                 let count = |group: &GroupId| {
                     self.row().partitions.iter().filter(|row| row.group_id == *group).count()
                 };
                 return self.state.groups.keys().skip(1).map(count).collect();
             };
-            if matches!(desired.shape, Shape::Move(_)) {
-                self.moved += measures[&desired.partition_id].size_bytes.unwrap();
-            }
             let id = self.counters.next_partition_id;
             let row = handing_over(&begun(&table.row, &desired, &mut self.counters).unwrap(), id)
                 .unwrap();
@@ -111,24 +110,32 @@ impl World {
 }
 
 #[test]
-fn one_large_table_spreads_over_the_groups_of_a_hundred_nodes_and_settles() {
-    let mut world = World { size_bytes: 400_000, ..World::new(100, 4) };
-    let counts = world.settle();
-    println!("{} groups; {} of {} bytes were moved", counts.len(), world.moved, world.size_bytes);
-    assert_eq!((counts.len(), counts.iter().sum()), (200, 512));
-    assert!(counts.iter().all(|count| (2..=3).contains(count)), "{counts:?}");
+fn a_new_table_begins_in_the_oldest_group_that_is_not_crowded_on_the_emptiest_nodes() {
+    let mut state = World::new(3, 4).state;
+    let other_nodes = vec![NodeId(4), NodeId(5), NodeId(6)];
+    Arc::make_mut(&mut state.groups).get_mut(&GroupId(4)).unwrap().voters = other_nodes;
+    let homes = |spread, crowded: &[u32]| {
+        let crowded = crowded.iter().copied().map(GroupId).collect();
+        Vec::from_iter(homes(&state, spread, &crowded).into_iter().map(|group| group.0))
+    };
+    assert_eq!(homes(Spread::AsNeeded, &[]), [4, 1]);
+    assert_eq!(homes(Spread::AsNeeded, &[1, 4]), [2]);
+    assert_eq!(homes(Spread::AsNeeded, &[1, 2, 3, 4]), [4, 1]);
+    assert_eq!(homes(Spread::Evenly, &[1]), [1, 2, 3, 4]);
 }
 
 #[test]
 fn heat_splits_and_moves_only_where_other_nodes_can_help() {
-    assert_eq!(World { heat: 1_000, ..World::new(3, 6) }.settle(), [1, 1, 1, 1, 0, 0]);
+    assert_eq!(World { heat: 1_000, ..World::new(3, 6) }.settle(), [4, 0, 0, 0, 0, 0]);
+    let evenly = || World { spread: Spread::Evenly, ..World::new(3, 6) };
+    assert_eq!(World { heat: 1_000, ..evenly() }.settle(), [1, 1, 1, 1, 0, 0]);
     assert_eq!(World { heat: 1_000, ..World::new(1, 4) }.settle(), [1, 0, 0, 0]);
     assert_eq!(World { size_bytes: 3_000, ..World::new(1, 4) }.settle(), [4, 0, 0, 0]);
 }
 
 #[test]
 fn partitions_merge_long_after_their_split_unless_a_stream_could_be_read() {
-    let mut world = World { size_bytes: 16_000, ..World::new(3, 6) };
+    let mut world = World { size_bytes: 16_000, spread: Spread::Evenly, ..World::new(3, 6) };
     let mut count_at = |now_millis, streams: &[StreamRow]| {
         world.now_millis = now_millis;
         world.set(TableRow { streams: streams.to_vec(), ..world.row().clone() });

@@ -13,6 +13,7 @@ const PLANNER: Planner<'_> = Planner {
     now_millis: 1_700_000_000_123,
     table_id: 42,
     groups: &[GroupId(1), GroupId(2), GroupId(3)],
+    home: None,
     unsupported_settings: UnsupportedSettings::Refuse,
     is_alone: false,
     backups: Ok(()),

@@ -43,6 +43,7 @@ impl Catalog {
             now_millis: self.now_millis,
             table_id: 42 << 96,
             groups: &[GroupId(1), GroupId(2), GroupId(3)],
+            home: None,
             unsupported_settings: UnsupportedSettings::Refuse,
             is_alone: true,
             sizes: &Sizes::EMPTY,

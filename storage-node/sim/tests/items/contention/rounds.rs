@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use stator_catalog::message::finality::{Finality, FinalizeMessage};
+use stator_catalog::message::transactions::{ActionMessage, RunMessage, TransactionRequest};
 use stator_catalog::message::{Refusal, WriteMessage, WriteOutcome};
 use stator_formats::FormatLevel;
 use stator_group::faults::{self, Fault};
+use stator_group::outcome::REFUSED;
 use stator_items::write::ItemWrite;
 use stator_model::error::ApiError;
 use stator_replication::RequestId;
@@ -59,6 +62,23 @@ impl Hot {
         let (request_id, deadline_millis) = (RequestId(request_id), 3_000);
         let message = WriteMessage { request_id, deadline_millis, ..self.counters.message(write) };
         self.counters.nodes.nodes[0].items.write_for_router(message).await?.into_outcome()
+    }
+
+    /// Counts in the item and in `other`, in a transaction that their own group coordinates.
+    async fn transact(&self, other: &str, request_id: u128) -> Result<(), Refusal> {
+        let action = |pk| {
+            let write = self.counters.message(&self.counters.count(pk, 0, None));
+            ActionMessage { write, check_only: false }
+        };
+        let run = TransactionRequest::Run(RunMessage {
+            request_id: RequestId(request_id),
+            record: request_id,
+            fingerprint: 0,
+            coordinator: GROUPS[0],
+            actions: vec![action(other), action(&self.pk)],
+            deadline_millis: 3_000,
+        });
+        self.counters.nodes.nodes[0].transactions.transaction_for_router(run).await.map(drop)
     }
 
     async fn end(self) -> Counter {
@@ -159,4 +179,56 @@ fn a_lost_round_has_no_effect_and_answers_nobody() {
         sleep(Duration::from_secs(1)).await;
         assert_eq!(hot.end().await, Counter::default());
     });
+}
+
+#[test]
+fn transactions_and_single_writes_of_a_hot_item_share_an_entry() {
+    simulate(async {
+        let hot = Hot::begin(FormatLevel::NEWEST).await;
+        let orders = Vec::from_iter(hot.counters.keys_in(GROUPS[0]).skip(1).take(8));
+        // Two transactions have each order, so the round also has to share those items.
+        let transactions = (1..=16).zip(orders.iter().cycle()).map(|(id, it)| hot.transact(it, id));
+        let single = hot.count(0, None);
+        let all = join(join_all(transactions), hot.send(&single, 99));
+        let ((answers, written), entries) = hot.queued(all).await;
+        assert!(answers.iter().all(Result::is_ok) && written.is_ok(), "{answers:?}");
+        assert_eq!(entries, 1);
+        for order in &orders {
+            let counter = hot.counters.read(&hot.counters.nodes.nodes[2], order).await.unwrap();
+            assert_eq!(counter.count, 2);
+        }
+        assert_eq!(hot.end().await.count, 17);
+    });
+}
+
+/// Replicas would skip the refused transaction, and the single write would keep its effect.
+async fn count_after_a_refusal_beside_a_waiting_transaction() -> (u64, bool) {
+    let hot = Hot::begin(FormatLevel::NEWEST).await;
+    let (order, single) = (hot.counters.keys_in(GROUPS[0]).nth(1).unwrap(), hot.count(0, None));
+    let refusal = async {
+        // The refusal is in the log, and not yet applied, when the round begins.
+        sleep(MOMENT - Duration::from_millis(1)).await;
+        let (group, request_id) = (GROUPS[0], RequestId(7));
+        let message =
+            FinalizeMessage { group, request_id, item: None, outcome: REFUSED, deadline_millis: 0 };
+        hot.counters.nodes.nodes[0].cluster.finalize_as_leader(&message, soon()).await
+    };
+    let writes = async {
+        let later = async {
+            sleep(MOMENT / 2).await;
+            hot.send(&single, 8).await
+        };
+        join(hot.transact(&order, 7), later).await
+    };
+    let ((_, finality), _) = hot.queued(join(writes, refusal)).await;
+    (hot.end().await.count, finality == Ok(Finality::Final))
+}
+
+#[test]
+fn a_transaction_whose_refusal_is_final_leaves_no_trace_in_a_round() {
+    let (count, is_refused) = simulate(count_after_a_refusal_beside_a_waiting_transaction());
+    assert_eq!(count, if is_refused { 1 } else { 2 });
+    faults::set(Some(Fault::CallNotLatched));
+    let caught = simulate(count_after_a_refusal_beside_a_waiting_transaction());
+    assert_eq!(caught, (2, true), "the planted bug is not caught");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use stator_catalog::message::transactions::{
     ActionMessage, Attempt, PrepareMessage, Prepared, TransactionAnswer, TransactionRequest,
 };
@@ -10,13 +10,13 @@ use stator_formats::FormatLevel;
 use stator_group::faults::{self, Fault};
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
-use stator_model::error::{ApiError, CancellationCode};
+use stator_model::error::{ApiError, CancellationCode, ErrorCode};
 use stator_replication::GroupId;
 use stator_transactions::{TransactAction, TransactWrite, TransactionToken};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{Counters, soon};
-use stator_harness::{GROUPS, simulate};
+use stator_harness::{GROUPS, simulate, write};
 
 impl Counters {
     /// Counts in all `keys` at once, with a token as an SDK does.
@@ -154,6 +154,78 @@ fn a_lock_that_stays_cancels_its_waiters_and_an_older_coordinator_waits_for_none
         // Recovery frees the lock while this transaction waits.
         counters.transact(&[&free, &held], None).await.unwrap();
         assert_eq!(counters.counts(&[&free, &held]).await, [1, 1]);
+        counters.nodes.stop().await;
+    });
+}
+
+/// Runs `others` while eight clients order from the item `hot` in transactions over two groups.
+async fn beside_a_queue<T>(counters: &Counters, hot: &str, others: impl Future<Output = T>) -> T {
+    let client = async |order: String| {
+        for _ in 0..12 {
+            counters.transact(&[hot, &order], None).await.unwrap();
+        }
+    };
+    let orders = join_all(counters.keys_in(GROUPS[1]).take(8).map(client));
+    join(orders, others).await.1
+}
+
+async fn single_writes_that_fail_beside_a_queue() -> u64 {
+    let counters = Counters::begin(FormatLevel::NEWEST, 5).await;
+    let hot = counters.keys_in(GROUPS[0]).next().unwrap();
+    let mut failures = 0;
+    let writes = async {
+        sleep(Duration::from_millis(30)).await;
+        for id in 0..10 {
+            let (node, write) = (counters.nodes.any_node().await, counters.count(&hot, id, None));
+            failures += u64::from(node.items.write(&write, soon()).await.is_err());
+        }
+    };
+    beside_a_queue(&counters, &hot, writes).await;
+    assert_eq!(counters.counts(&[&hot]).await, [8 * 12 + 10 - failures]);
+    counters.nodes.stop().await;
+    failures
+}
+
+#[test]
+fn single_writes_take_their_turn_in_a_queue_of_transactions() {
+    assert_eq!(simulate(single_writes_that_fail_beside_a_queue()), 0);
+}
+
+#[test]
+fn transactional_reads_take_their_turn_in_a_queue_of_transactions() {
+    simulate(async {
+        let counters = Counters::begin(FormatLevel::NEWEST, 6).await;
+        let [hot, quiet] = [0, 2].map(|at| counters.keys_in(GROUPS[at]).next().unwrap());
+        let key = |pk: &String| (counters.table.clone(), write(&counters.table, pk, None).key);
+        let reads = async |keys: Vec<_>| {
+            sleep(Duration::from_millis(30)).await;
+            for _ in 0..5 {
+                let node = counters.nodes.any_node().await;
+                let items = node.transactions.transact_get(&keys, soon()).await.unwrap();
+                assert!(items[0].is_some());
+            }
+        };
+        let both = join(reads(vec![key(&hot)]), reads(vec![key(&hot), key(&quiet)]));
+        beside_a_queue(&counters, &hot, both).await;
+        counters.nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_lock_that_stays_is_a_conflict_for_single_writes_and_transactional_reads() {
+    simulate(async {
+        let counters = Counters::begin(FormatLevel::NEWEST, 3).await;
+        let (held, (node, _)) =
+            (counters.keys_in(GROUPS[1]).next().unwrap(), counters.leader(GROUPS[1]));
+        assert!(matches!(counters.prepare(GROUPS[1], &held, 1).await, Prepared::Locked { .. }));
+        let write = counters.count(&held, 0, None);
+        let keys = [(counters.table.clone(), write.key.clone())];
+        let (written, read) =
+            join(node.items.write(&write, soon()), node.transactions.transact_get(&keys, soon()))
+                .await;
+        assert_eq!(written.unwrap_err().code, ErrorCode::TransactionConflictException);
+        assert_eq!(codes(read.map(drop)), [CancellationCode::TransactionConflict]);
+        assert_eq!(node.cluster.metrics.conflicts_so_far(&counters.table.row.name), 2);
         counters.nodes.stop().await;
     });
 }

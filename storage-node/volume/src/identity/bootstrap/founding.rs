@@ -4,7 +4,7 @@ use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource;
 use stator_replication::rpc::Transport;
 
-use super::super::plan::{contact_at, identity_in, node_id_at, place_groups};
+use super::super::plan::{contact_at, default_groups, identity_in, node_id_at, place_groups};
 use super::super::volume;
 use super::super::volume::{Founding, FoundingNode, VolumeIdentity};
 use super::joining::{Request, lost_volume};
@@ -29,7 +29,10 @@ impl Bootstrap {
             peers: options.peers.clone(),
             region: options.region.clone(),
             account_id: options.account_id.clone(),
-            groups: options.groups,
+            // Founders compare this value, and release 0.5 reports two groups for each node by default.
+            groups: options.groups.unwrap_or_else(|| {
+                u32::try_from((options.peers.len() * 2).clamp(4, 512)).unwrap_or(u32::MAX)
+            }),
             member_of: self.volume.lock().as_ref().map(|i| (i.founding.cluster_id, i.complete)),
         }
     }
@@ -143,7 +146,8 @@ impl Bootstrap {
                 rack: report.rack.clone(),
             })
             .collect();
-        let groups = place_groups(&nodes, self.options.groups);
+        let count = self.options.groups.unwrap_or_else(|| default_groups(nodes.len()));
+        let groups = place_groups(&nodes, count);
         Founding {
             cluster_id: random.next_u128(),
             region: self.options.region.clone(),

@@ -69,7 +69,7 @@ fn options(data_dir: &Path, name: &str, peers: &[&str]) -> BootstrapOptions {
         peers: peers.iter().map(ToString::to_string).collect(),
         region: "us-east-1".to_owned(),
         account_id: "000000000000".to_owned(),
-        groups: 1,
+        groups: Some(1),
         newest_level: FormatLevel::NEWEST,
         founding_level: FormatLevel::NEWEST,
         addresses: AddressBook::new(),
@@ -97,7 +97,7 @@ impl Fixture {
     fn start_at(&self, at: usize, newest: FormatLevel) -> Arc<Bootstrap> {
         let options = BootstrapOptions {
             rack: format!("rack-{at}"),
-            groups: 3,
+            groups: Some(3),
             newest_level: newest,
             founding_level: newest,
             ..options(self.dirs[at].path(), NAMES[at], &NAMES)
