@@ -51,7 +51,8 @@ struct Row {
 struct Sample {
     /// In the unit of the case.
     figure: f64,
-    processor_us: Option<f64>,
+    /// Of all servers, and of the busiest one.
+    processor_us: Option<[f64; 2]>,
 }
 
 pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<()> {
@@ -97,14 +98,16 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
 
 impl Case {
     fn sides(self) -> &'static [Side] {
-        use Side::{Baseline, Cache, Etcd, Full, Guarded, Plain, Redis, Single, Tls};
+        use Side::{
+            Baseline, Cache, Etcd, Full, Guarded, Nine, Plain, Redis, Single, TenTables, Tls,
+        };
         match self {
             Self::Busy(Operation::Get, _) => &[Redis, Single],
             Self::Busy(Operation::Parse, _) => &[Single],
             Self::Busy(Operation::NativeGet, _) => &[Cache],
             Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
             Self::Busy(Operation::Batch, _) => &[Plain, Baseline],
-            WRITES => &[Etcd, Plain, Baseline, Tls, Guarded, Full, Single],
+            WRITES => &[Etcd, Plain, Baseline, TenTables, Nine, Tls, Guarded, Full, Single],
             Self::Idle => &[Etcd, Plain, Baseline, Tls, Guarded],
             _ => &[Etcd, Plain, Baseline, Tls, Guarded],
         }
@@ -150,7 +153,7 @@ impl Case {
             return Ok(Sample { figure, processor_us: None });
         }
         let runs = self.runs(deployment, duration)?;
-        let (before, mut answers, mut figure) = (deployment.processor_time()?, 0, 0.0);
+        let (before, mut answers, mut figure) = (deployment.processor_times()?, 0, 0.0);
         for loads in runs {
             let measured = Load::run_together(loads)?;
             ensure!(
@@ -168,8 +171,11 @@ impl Case {
                 _ => measured.rate * f64::from(self.weight()),
             };
         }
-        let used = deployment.processor_time()? - before;
-        Ok(Sample { figure, processor_us: Some(used.as_secs_f64() * 1e6 / answers as f64) })
+        let after = deployment.processor_times()?;
+        let each = after.into_iter().zip(before).map(|(after, before)| after - before);
+        let used = [each.clone().sum(), each.max().unwrap_or_default()];
+        let processor_us = used.map(|used: Duration| used.as_secs_f64() * 1e6 / answers as f64);
+        Ok(Sample { figure, processor_us: Some(processor_us) })
     }
 }
 
@@ -203,8 +209,9 @@ impl Row {
         Some(format!("{ratio:.2} to {}", other.name()))
     }
 
-    fn processor_us(&self) -> impl Iterator<Item = f64> {
-        self.rounds.iter().filter_map(|sample| sample.processor_us)
+    /// Returns the medians of [`Sample::processor_us`].
+    fn processor_us(&self) -> [f64; 2] {
+        [0, 1].map(|at| median(self.rounds.iter().filter_map(|it| Some(it.processor_us?[at]))))
     }
 }
 
@@ -217,7 +224,7 @@ fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
          A lone row asks each node in turn, and shows the mean of their medians. A transaction has two puts and no token.\n\
          A parsed request is a PutItem that its validation refuses.\n\
          A batch has 25 items of 100 bytes. Full has three nodes, and a table with a global index, a stream and recovery.\n\n\
-         | row | figure | servers' processor us per request | ratio |\n|---|---|---|---|",
+         | row | figure | processor us per request: all servers; the busiest | ratio |\n|---|---|---|---|",
         machine::describe()
     );
     for row in rows {
@@ -226,14 +233,18 @@ fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
             Case::Lone(_) => ("us", 0),
             Case::Busy(..) => ("per s", 0),
         };
-        let processor_us = median(row.processor_us());
+        let [all_us, busiest_us] = row.processor_us();
         println!(
             "| {} | {:.digits$} {unit} [{:.digits$}–{:.digits$}] | {} | {} |",
             row.name(),
             median(row.figures()),
             row.figures().fold(f64::INFINITY, f64::min),
             row.figures().fold(0.0, f64::max),
-            if row.case == Case::Idle { String::new() } else { format!("{processor_us:.1}") },
+            if row.case == Case::Idle {
+                String::new()
+            } else {
+                format!("{all_us:.1}; {busiest_us:.1}")
+            },
             row.ratio(rows).unwrap_or_default(),
         );
     }

@@ -1,4 +1,4 @@
-//! Many clients on few items: updates of one item, and transactions on four accounts. The nodes are a round trip of 2 ms apart.
+//! Many clients on few items: updates and orders of one item, and transactions on four accounts. The nodes are a round trip of 2 ms apart.
 
 use std::time::Duration;
 
@@ -31,6 +31,8 @@ enum Subject {
     VersionedTransfers,
     /// Transactions that add to one account and subtract from another, without a read.
     Transfers,
+    /// Transactions that subtract from one stock item, and add to an order of their own.
+    Orders,
 }
 
 impl Subject {
@@ -39,6 +41,7 @@ impl Subject {
             Self::Counter => "updates of one item",
             Self::VersionedTransfers => "transfers that read and check versions",
             Self::Transfers => "transfers that add and subtract",
+            Self::Orders => "orders of one stock item",
         }
     }
 }
@@ -47,7 +50,8 @@ impl Subject {
 type Rates = [f64; 2];
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
-    let mut subjects = vec![Subject::Counter, Subject::Transfers, Subject::VersionedTransfers];
+    let mut subjects =
+        vec![Subject::Counter, Subject::Orders, Subject::Transfers, Subject::VersionedTransfers];
     subjects.retain(|subject| options.selects(subject.name()));
     ensure!(!subjects.is_empty(), "no row's name contains a text of --only");
     let folder = tempfile::tempdir().context("no temporary folder")?;
@@ -69,7 +73,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
                 Subject::VersionedTransfers => {
                     workload(&nodes, Workload::Transfers, clients, options).await?
                 }
-                Subject::Transfers => transfers(&nodes, clients, options).await?,
+                Subject::Transfers => transfers(&nodes, clients, any_two, options).await?,
+                Subject::Orders => transfers(&nodes, clients, stock_and_order, options).await?,
             };
             let after = metrics(&nodes).await?;
             let [changes, commands, entries] = [0, 1, 2].map(|at| (after[at] - before[at]) as f64);
@@ -132,14 +137,37 @@ async fn workload(
     Ok(rounds)
 }
 
-/// Returns the rates of each round of [`Subject::Transfers`], after one round of warm-up.
-async fn transfers(nodes: &[Endpoint], clients: usize, options: &Options) -> Result<Vec<Rates>> {
+/// Chooses the account to subtract from, and the one to add to.
+type Choice = fn(&mut StdRng) -> [usize; 2];
+
+fn any_two(random: &mut StdRng) -> [usize; 2] {
+    let from = random.random_range(0..ACCOUNTS);
+    [from, (from + random.random_range(1..ACCOUNTS)) % ACCOUNTS]
+}
+
+/// There are so few orders that one page of a Scan has all accounts.
+fn stock_and_order(random: &mut StdRng) -> [usize; 2] {
+    [0, random.random_range(ACCOUNTS..5_000)]
+}
+
+/// Returns the rates of each round of transfers without a read, after one round of warm-up.
+async fn transfers(
+    nodes: &[Endpoint],
+    clients: usize,
+    choose: Choice,
+    options: &Options,
+) -> Result<Vec<Rates>> {
     let clients = Vec::from_iter(nodes.iter().map(Endpoint::client).cycle().take(clients));
     let (mut seeds, mut rounds) = (StdRng::seed_from_u64(clients.len() as u64), Vec::new());
     for _ in 0..=options.rounds {
         let began = Instant::now();
         let running = clients.iter().map(|client| {
-            transfer_until(client, StdRng::seed_from_u64(seeds.random()), began + options.seconds)
+            transfer_until(
+                client,
+                choose,
+                StdRng::seed_from_u64(seeds.random()),
+                began + options.seconds,
+            )
         });
         let counts = futures::future::try_join_all(running).await?;
         rounds.push(rates([0, 1].map(|at| counts.iter().map(|it| it[at]).sum()), began));
@@ -153,19 +181,24 @@ async fn transfers(nodes: &[Endpoint], clients: usize, options: &Options) -> Res
 }
 
 /// Returns the commits and the refusals of one client. Each transaction has a token, as those of SDKs do.
-async fn transfer_until(client: &Client, mut random: StdRng, until: Instant) -> Result<[u64; 2]> {
+async fn transfer_until(
+    client: &Client,
+    choose: Choice,
+    mut random: StdRng,
+    until: Instant,
+) -> Result<[u64; 2]> {
     let add = |account: usize, amount: &str| {
         json!({"Update": {
             "TableName": TABLE,
-            "Key": {"pk": {"S": format!("account-{}", account % ACCOUNTS)}, "sk": {"S": "0"}},
+            "Key": {"pk": {"S": format!("account-{account}")}, "sk": {"S": "0"}},
             "UpdateExpression": "ADD balance :amount",
             "ExpressionAttributeValues": {":amount": {"N": amount}},
         }})
     };
     let (mut commits, mut refusals) = (0, 0);
     while Instant::now() < until {
-        let from = random.random_range(0..ACCOUNTS);
-        let actions = [add(from, "-1"), add(from + random.random_range(1..ACCOUNTS), "1")];
+        let [from, to] = choose(&mut random);
+        let actions = [add(from, "-1"), add(to, "1")];
         let token = format!("{:x}", random.random::<u128>());
         let body = json!({"TransactItems": actions, "ClientRequestToken": token});
         match client.call("TransactWriteItems", &body).await {

@@ -20,6 +20,8 @@ use crate::{CONNECTIONS_MAX, KEYS_EACH, Options, VALUE_BYTES, machine};
 const KEYS: usize = CONNECTIONS_MAX * KEYS_EACH;
 const BATCH_ITEMS: u32 = 25;
 const BATCH_VALUE_BYTES: usize = 80;
+/// Ten windows of the balancer of [`Side::Nine`].
+const SETTLED_AFTER: Duration = Duration::from_secs(20);
 
 /// In the order of their turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +29,10 @@ pub(crate) enum Side {
     Baseline,
     Plain,
     Etcd,
+    /// The connections write to ten tables.
+    TenTables,
+    /// Nine nodes, after their balancer has spread the table.
+    Nine,
     /// The table has a global index, a stream and point-in-time recovery.
     Full,
     Tls,
@@ -60,12 +66,22 @@ pub(crate) struct Deployment {
 }
 
 impl Side {
+    /// Returns the table to which a connection puts its items.
+    fn table_of(self, connection: usize) -> String {
+        match connection % 10 {
+            number @ 1.. if self == Self::TenTables => format!("bench-{number}"),
+            _ => "bench".to_owned(),
+        }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Baseline => "baseline",
             Self::Full => "full",
             Self::Plain => "plain",
             Self::Etcd => "etcd",
+            Self::TenTables => "ten tables",
+            Self::Nine => "nine nodes",
             Self::Tls => "TLS",
             Self::Guarded => "guarded",
             Self::Single => "one node",
@@ -112,7 +128,10 @@ impl Deployment {
             Side::Redis => Vec::from_iter(servers.start_redis().await?),
             Side::Cache if !bin.join("dax-proxy").exists() => Vec::new(),
             Side::Single | Side::Cache => servers.nodes(label, 1, &[], None).await?,
-            Side::Plain | Side::Baseline => servers.nodes(label, 3, &[], None).await?,
+            Side::Plain | Side::Baseline | Side::TenTables => {
+                servers.nodes(label, 3, &[], None).await?
+            }
+            Side::Nine => servers.nodes(label, 9, &["--partition-window-seconds=2"], None).await?,
             Side::Tls => servers.nodes(label, 3, &[&servers.tls_flag()?], None).await?,
             Side::Guarded => {
                 servers
@@ -145,6 +164,11 @@ impl Deployment {
         if side == Side::Cache {
             deployment.touch_every_key(Operation::NativeGet).await?;
         }
+        if side == Side::Nine {
+            let loads = deployment.loads(Operation::Write, CONNECTIONS_MAX, SETTLED_AFTER)?;
+            std::thread::scope(|scope| scope.spawn(|| Load::run_together(loads)).join())
+                .map_err(|_| anyhow!("the load has panicked"))??;
+        }
         Ok(Some(deployment))
     }
 
@@ -152,8 +176,13 @@ impl Deployment {
         self.endpoints.len()
     }
 
+    /// Returns the processor time of each server so far.
+    pub(crate) fn processor_times(&self) -> Result<Vec<Duration>> {
+        self.processes.iter().copied().map(machine::processor_time).collect()
+    }
+
     pub(crate) fn processor_time(&self) -> Result<Duration> {
-        self.processes.iter().copied().map(machine::processor_time).sum()
+        Ok(self.processor_times()?.into_iter().sum())
     }
 
     pub(crate) fn counted(&self) -> Counted<'_> {
@@ -199,7 +228,7 @@ impl Deployment {
             if self.side == Side::Full {
                 item["owner"] = json!({"S": name});
             }
-            json!({"TableName": "bench", "Item": item})
+            json!({"TableName": self.side.table_of(number / KEYS_EACH), "Item": item})
         };
         let (target, body) = match (self.side, operation) {
             (Side::Etcd, Operation::Write) => return Ok(etcd::put(&name, &value)),
@@ -250,6 +279,9 @@ impl Deployment {
 }
 
 async fn create_table(admin: &Client, side: Side) -> Result<()> {
+    for connection in (1..10).filter(|_| side == Side::TenTables) {
+        admin.call_until_ok("CreateTable", &table(&side.table_of(connection)), START_LIMIT).await?;
+    }
     let mut table = table("bench");
     if side != Side::Full {
         return admin.call_until_ok("CreateTable", &table, START_LIMIT).await.map(drop);

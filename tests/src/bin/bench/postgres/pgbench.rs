@@ -21,11 +21,12 @@ pub(super) async fn measure(cluster: &Cluster, case: Case, duration: Duration) -
     cluster.psql(plan.section("setup")?, &variables).await?;
     let warm_up = run(cluster, &plan, &variables, 0, WARM_UP).await?;
 
+    let completed_before = completed(cluster, &plan).await?;
     let before = cluster.processor_time().await?;
     let report = run(cluster, &plan, &variables, SERIAL_AFTER_WARM_UP, duration).await?;
     let used = cluster.processor_time().await? - before;
 
-    let mut requests = 0;
+    let mut requests = completed(cluster, &plan).await? - completed_before;
     for (at, script) in plan.scripts.iter().enumerate() {
         requests += report.transactions[at] * script.requests;
         let runs = warm_up.transactions[at] + report.transactions[at];
@@ -35,6 +36,12 @@ pub(super) async fn measure(cluster: &Cluster, case: Case, duration: Duration) -
     ensure!(cluster.psql(check, &variables).await? == "t", "the rows do not satisfy {check}");
     let seconds = report.transactions.iter().sum::<u64>() as f64 / report.rate;
     Sample::new(requests, seconds, used)
+}
+
+/// Returns the requests so far that only the rows can count, because their script may end without effect.
+async fn completed(cluster: &Cluster, plan: &Plan) -> Result<u64> {
+    let Ok(query) = plan.section("completed") else { return Ok(0) };
+    Ok(cluster.psql(query, &[]).await?.parse()?)
 }
 
 async fn run(

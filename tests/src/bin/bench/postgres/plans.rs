@@ -87,10 +87,10 @@ impl Plan {
                 include_str!("sql/counter.sql"),
                 vec![script("increment", 15, 1), script("get", 1, 1)],
             ),
-            // Both sides count only completed transfers.
+            // Both sides count only completed transfers, which the section `completed` gives.
             Workload::Transfers => (
                 include_str!("sql/transfers.sql"),
-                vec![script("transfer", 15, 1), script("audit", 1, 0)],
+                vec![script("transfer", 15, 0), script("audit", 1, 0)],
             ),
             Workload::Documents => (
                 include_str!("sql/documents.sql"),

@@ -1,4 +1,4 @@
--- A job queue for each client. One statement polls and claims.
+-- A job queue for each client. A worker polls, and then claims the job on a condition.
 
 -- name: setup
 CREATE TABLE jobs (queue bigint, id bigserial, worker text, doc jsonb NOT NULL, PRIMARY KEY (queue, id));
@@ -8,11 +8,9 @@ ANALYZE jobs;
 
 -- name: job
 INSERT INTO jobs (queue, doc) VALUES (:client_id, :document);
+SELECT * FROM jobs WHERE queue = :client_id AND worker IS NULL ORDER BY id LIMIT 1 \gset polled_
 UPDATE jobs SET worker = 'worker-' || :client_id
-WHERE (queue, id) = (
-    SELECT queue, id FROM jobs WHERE queue = :client_id AND worker IS NULL
-    ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED
-) RETURNING * \gset
+WHERE queue = :client_id AND id = :polled_id AND worker IS NULL RETURNING * \gset
 DELETE FROM jobs WHERE queue = :queue AND id = :id AND worker = :worker RETURNING id \gset
 
 -- name: check
