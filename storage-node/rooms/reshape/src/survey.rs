@@ -133,6 +133,13 @@ impl Reshaper {
         memory.answering = answers.keys().copied().collect();
         answers.into_values().flatten().for_each(|(id, measure)| memory.take(id, measure));
         memory.forget(&state);
+        // A command ends when it is carried out, even if its caller has gone.
+        let commanded =
+            state.tables.values().filter(|it| memory.commanded.contains(&it.storage_id()));
+        let packed = Vec::from_iter(commanded.filter(|it| self.is_packed(&state, &memory, it)));
+        for table in packed {
+            memory.commanded.remove(&table.storage_id());
+        }
     }
 
     /// Returns the groups in which new partitions may begin, the best first.

@@ -11,12 +11,13 @@
 //! | [`Mover::pack`] | the ids of the groups that hold partitions |
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use stator_catalog::rows::PartitionRow;
 use stator_catalog::{CatalogState, Table};
 use stator_core::options::Spread;
 use stator_replication::GroupId;
+use stator_table::keys::StorageId;
 
 use super::layout::{Burden, Group, Layout};
 use super::slots::Slots;
@@ -160,8 +161,10 @@ impl<'a, 'b> Mover<'a, 'b> {
 
     /// Moves a partition from each group to the oldest one on the same nodes that has ample room.
     pub(super) fn pack(&mut self) {
+        let tables = self.state.tables.values().filter(|table| self.is_small(table));
+        let small = BTreeSet::from_iter(tables.map(|table| table.storage_id()));
         for (id, source) in self.sources() {
-            let chosen = self.packable_in(id).find_map(|one| {
+            let chosen = self.packable_in(id, &small).find_map(|one| {
                 let target = self.pack_target(one, id, &source)?;
                 self.slots.may_copy(target).then_some((one, target))
             });
@@ -191,17 +194,21 @@ impl<'a, 'b> Mover<'a, 'b> {
         found.map(|(target, _)| *target)
     }
 
-    fn packable_in(&self, group: GroupId) -> impl Iterator<Item = Movable<'a>> {
+    fn packable_in(
+        &self,
+        group: GroupId,
+        small: &BTreeSet<StorageId>,
+    ) -> impl Iterator<Item = Movable<'a>> {
         let need = self.seen.need;
         let is_added = group.0 as usize >= need.founding_groups;
         self.free_in(group).filter(move |one| {
-            let is_commanded = || need.commanded.contains(&one.part.table.storage_id());
+            let table = one.part.table.storage_id();
+            let is_commanded = || need.commanded.contains(&table);
             match need.packing {
                 Packing::Off => false,
                 Packing::OnCommand => is_commanded(),
                 Packing::Automatic => {
-                    is_commanded()
-                        || self.is_measured(*one) && (is_added || self.is_small(one.part))
+                    is_commanded() || self.is_measured(*one) && (is_added || small.contains(&table))
                 }
             }
         })
@@ -212,8 +219,8 @@ impl<'a, 'b> Mover<'a, 'b> {
     }
 
     /// Whether a table with its indexes is known to be small.
-    fn is_small(&self, part: Part<'_>) -> bool {
-        let partitions = part.table.all_partitions();
+    fn is_small(&self, table: &Table) -> bool {
+        let partitions = table.all_partitions();
         let sizes =
             partitions.map(|(_, row)| self.seen.measures.get(&row.partition_id)?.size_bytes);
         sizes.sum::<Option<u64>>().is_some_and(|bytes| bytes <= PACKED_UNASKED_BYTES_MAX)
