@@ -25,6 +25,8 @@
 //!   transaction was aborted. A lock of an older attempt may be replaced by one with a newer
 //!   timestamp; the older attempt never happens.
 //!
+//! The caller may leave locks out of step 3. The timestamp is then not closed for their items.
+//!
 //! Entries of indexes have the timestamps of their items and come later. They are not archived, and a restore makes them anew.
 //!
 //! Another leader may have been elected meanwhile, with a clock that is behind. Step 4 rules that out, because an entry is applied
@@ -45,6 +47,7 @@ use tokio::time::{Instant, sleep};
 use super::changes::Changes;
 use super::leader::{Entry, Leader, LogTarget, Unconfirmed};
 use crate::faults;
+use crate::locks::Holder;
 
 /// Pause before the leader looks again whether the transactions have ended that keep a timestamp from being closed.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -89,17 +92,22 @@ impl Closing {
 }
 
 impl Leader {
-    /// Takes the first three steps.
+    /// Takes the first three steps, with the locks that `counts` picks.
     ///
     /// # Errors
     /// [`Refusal::NotExecuted`] if a write is not settled before the deadline.
     #[boxed]
-    pub async fn begin_closing(&self, deadline: Instant) -> Result<Closing, Refusal> {
+    pub async fn begin_closing(
+        &self,
+        counts: &(dyn Fn(&Holder) -> bool + Sync),
+        deadline: Instant,
+    ) -> Result<Closing, Refusal> {
         let top = self.local.replica.next_hlc();
         if !faults::has(faults::Fault::LatchesIgnored) {
             self.local.settle_writes(deadline).await?;
         }
-        let oldest = self.oldest_lock()?.filter(|_| !faults::has(faults::Fault::LocksIgnored));
+        let oldest = self.oldest_lock_of(counts)?;
+        let oldest = oldest.filter(|_| !faults::has(faults::Fault::LocksIgnored));
         let stamp = oldest.map_or(top, |oldest| top.min(Hlc(oldest.0.saturating_sub(1))));
         Ok(Closing { stamp, term: self.term() })
     }
@@ -112,13 +120,14 @@ impl Leader {
     #[boxed]
     pub async fn begin_closing_past(
         &self,
+        counts: &(dyn Fn(&Holder) -> bool + Sync),
         wanted: Hlc,
         wait_max: Duration,
         deadline: Instant,
     ) -> Result<Closing, Refusal> {
         let until = Instant::now() + wait_max;
         loop {
-            let closing = self.begin_closing(deadline).await?;
+            let closing = self.begin_closing(counts, deadline).await?;
             if closing.stamp >= wanted || Instant::now() >= until {
                 return Ok(closing);
             }

@@ -135,10 +135,18 @@ impl Leader {
     /// # Errors
     /// Also if a lock could not be read in this term.
     pub fn oldest_lock(&self) -> Result<Option<Hlc>, Refusal> {
+        self.oldest_lock_of(|_| true)
+    }
+
+    /// As [`Leader::oldest_lock`], among the locks that `wanted` picks.
+    pub(crate) fn oldest_lock_of(
+        &self,
+        wanted: impl Fn(&Holder) -> bool,
+    ) -> Result<Option<Hlc>, Refusal> {
         if self.held_locks()?.is_incomplete {
             return Err(Refusal::StorageFailed);
         }
-        Ok(self.locks(|_| true)?.into_iter().map(|(_, holder)| Hlc(holder.hlc)).min())
+        Ok(self.locks(wanted)?.into_iter().map(|(_, holder)| Hlc(holder.hlc)).min())
     }
 
     /// Takes the latches of several items once no other transaction than `owner` has locked any of them, first come first served.

@@ -1,5 +1,6 @@
 //! Encryption at rest: master keys and data keys across the nodes of a cluster.
 
+mod lost_key;
 mod rotation;
 
 use std::sync::Arc;
@@ -8,9 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use stator_admin_api::{EncryptionState, EncryptionStatus};
 use stator_catalog::keyring::{KeyUnavailable, Unwrapped};
-use stator_catalog::message::transactions::{
-    ActionMessage, Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
-};
 use stator_catalog::message::{ControlOperation, WriteMessage};
 use stator_catalog::rows::keys::{DataKeyRow, KeyAccess};
 use stator_core::change::Change;
@@ -179,63 +177,6 @@ fn a_router_whose_catalog_lacks_the_key_catches_up() {
             );
         };
         tokio::join!(nodes.create_table("orders"), reading);
-        nodes.stop().await;
-    });
-}
-
-#[test]
-fn a_commit_waits_for_a_missing_key_only_in_that_table() {
-    simulate(async {
-        let nodes = with_master_key(FormatLevel::ENCRYPTION).await;
-        let (node, group) = (&nodes.nodes[0], GroupId(1));
-        let (mut puts, mut actions) = (Vec::new(), Vec::new());
-        for name in ["keyless", "other"] {
-            let table = nodes.create_table(name).await;
-            let mut all = (0..100).map(|key| write(&table, &key.to_string(), Some(&[])));
-            let put =
-                all.find(|put| table.partition_for(&put.key).unwrap().group_id == group).unwrap();
-            let write = to_message(&put, &table, table.partition_for(&put.key).unwrap());
-            actions.push(ActionMessage { write, check_only: false });
-            puts.push(put);
-        }
-        let set_key = async |row: &DataKeyRow| {
-            let meta = &nodes.leader_of(GroupId::META).unwrap().cluster;
-            let change = Change::of_rows(vec![row.put()], Vec::new());
-            meta.change_catalog(meta.request_id(), soon(), |_, _| Ok(change)).await.unwrap();
-            nodes.table("other").await;
-            nodes.nodes.iter().for_each(|node| node.cluster.catalog.keyring.retain(|_| false));
-        };
-        let exists = async |at: usize| {
-            node.items.get(&puts[at].table, &puts[at].key, true, soon()).await.unwrap().is_some()
-        };
-        let attempt = Attempt { record: 1, term: 1, number: 1 };
-        let prepare =
-            PrepareMessage { group, attempt, coordinator: group, actions, deadline_millis: 0 };
-        let Ok(Prepared::Locked { hlc, .. }) = node.cluster.route(&prepare, soon()).await else {
-            panic!("not locked")
-        };
-        let row = Arc::clone(&node.cluster.catalog.current().keys[&puts[0].table.storage_id()]);
-        let mut away = DataKeyRow::clone(&row);
-        away.wrapped.wrapper = Wrapper::Customer("away".to_owned());
-        set_key(&away).await;
-        let finish = FinishMessage {
-            group,
-            attempt,
-            outcome: Outcome::Committed { hlc },
-            deadline_millis: 0,
-        };
-        assert!(
-            node.cluster.route(&finish, Instant::now() + Duration::from_millis(200)).await.is_err()
-        );
-        assert!(exists(1).await);
-        let unlocked = write(&puts[0].table, "unlocked", Some(&[]));
-        let refused =
-            node.items.write(&unlocked, Instant::now() + Duration::from_millis(200)).await;
-        let message = refused.unwrap_err().message.unwrap();
-        assert!(message.contains("check that the key service"), "{message}");
-        set_key(&row).await;
-        node.cluster.route(&finish, soon()).await.unwrap();
-        assert!(exists(0).await);
         nodes.stop().await;
     });
 }

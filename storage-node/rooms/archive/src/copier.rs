@@ -17,6 +17,7 @@ use stator_group::changes::Changes;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_group::leader::Leader;
+use stator_group::locks::Holder;
 use stator_table::TableKey;
 use stator_table::change_log::ChangePosition;
 use stator_table::codec::CodecError;
@@ -283,7 +284,8 @@ impl<'a> Copier<'a> {
         loop {
             let leader = self.leader()?;
             let deadline = Instant::now() + REQUEST_TIMEOUT;
-            let closed = match leader.begin_closing(deadline).await {
+            let is_own = |lock: &Holder| lock.partition_id == self.partition.partition_id;
+            let closed = match leader.begin_closing(&is_own, deadline).await {
                 Ok(closing) => leader.close(closing, |_| Changes::default(), (), deadline).await,
                 Err(refusal) => Err(refusal),
             };

@@ -32,6 +32,7 @@
 //! While the store is unavailable, records wait on disk, and a full disk refuses writes. With `--archive-drop-changes` they wait only
 //! up to a limit. Beyond it the leader drops those of the largest partitions ([`overflow`]) and notes the *gap*: the timestamp up to
 //! which the partition's changes are in the store. The table's *span* ends there. The archive heals when the table begins another span.
+//! A table that has lost its customer key gets a gap too, if a record or a lock waits for that key (`stranded.rs`).
 //!
 //! Before a planned stop takes the majority from a group, the cluster pauses its writes and uploads
 //! what waits (`stop.rs`, and `storage-node/rooms/backups/src/stop.rs`).
@@ -55,6 +56,7 @@ mod rows;
 mod running_copies;
 mod stop;
 pub mod store_state;
+mod stranded;
 mod uploads;
 
 use std::collections::BTreeMap;

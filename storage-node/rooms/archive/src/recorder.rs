@@ -16,6 +16,7 @@ use stator_group::close::Closing;
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_group::leader::{Leader, Unconfirmed};
+use stator_group::locks::Holder;
 use stator_replication::{GroupId, PartitionId};
 use stator_types::Hlc;
 use tokio::time::{Instant, sleep};
@@ -245,8 +246,13 @@ impl<'a> Recorder<'a> {
             return Ok(None);
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let closing = self.leader.begin_closing_past(wanted, TIMEOUT, deadline).await?;
+        let stranded = self.archive.stranded_locks(&self.leader)?;
+        let counts = |lock: &Holder| !stranded.iter().any(|it| it.is_passed && it.holder == *lock);
+        let closing = self.leader.begin_closing_past(&counts, wanted, TIMEOUT, deadline).await?;
         let mut work = self.survey().await?;
+        if work.end_spans_before(&stranded).await? {
+            self.publish(&work, None);
+        }
         self.left.extend(work.archived_partitions());
         if self.archive().reached.borrow().term != self.leader.term() {
             // Publish the progress of earlier leaders, even while the store is unavailable.

@@ -30,6 +30,7 @@ use super::keys::no_key;
 use super::permit::Permit;
 use super::read::{Batch, Count, Part, PendingPartition, survey};
 use super::rows::{ArchivedRow, PositionRow, READER};
+use super::stranded::StrandedLock;
 use super::uploads::Waiting;
 
 /// Partitions of a group that are processed concurrently.
@@ -412,6 +413,43 @@ impl<'a> Work<'a> {
                 "too many changes wait for the backup store; dropping them. The recovery window restarts when the store is back"
             );
         }
+    }
+
+    /// Logs a gap before each of `locks`, if it concerns the present span of its partition. Returns whether any is new.
+    pub(super) async fn end_spans_before(
+        &mut self,
+        locks: &[StrandedLock],
+    ) -> Result<bool, Refusal> {
+        let mut gaps = Removals::default();
+        for Job { place, .. } in &mut self.jobs {
+            let Some(reader) = place.reader.filter(|_| place.gap_after().is_none()) else {
+                continue;
+            };
+            let id = place.partition.partition_id;
+            let own = locks.iter().filter(|lock| lock.holder.partition_id == id);
+            let own = own.filter(|lock| lock.concerns(reader.span_millis));
+            let Some(oldest) = own.map(|lock| lock.holder.hlc).min() else { continue };
+            let row = PositionRow {
+                span_millis: reader.span_millis,
+                position: place.position(),
+                gap_after: Some(self.archived.through.min(oldest.saturating_sub(1))),
+            };
+            place.row = Some(row);
+            let key = reader_key(id.0, READER);
+            gaps.add(
+                id,
+                [EngineWrite { keyspace: Keyspace::Changes, key, value: Some(row.encode()) }],
+            );
+            let table = self.tables.get(&place.storage_id).map(|table| table.row.name.as_str());
+            tracing::warn!(
+                table,
+                "a transaction waits for the table's key; the recovery window ends, and restarts when the key is back"
+            );
+        }
+        if gaps.count == 0 {
+            return Ok(false);
+        }
+        self.log(gaps).await.map(|()| true)
     }
 
     /// Logs the queued removals.
