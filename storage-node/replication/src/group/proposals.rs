@@ -20,9 +20,6 @@ const WINDOW_COMMANDS: usize = 2;
 /// A group is busy if its last round had at least this many callers.
 const BUSY_CALLERS: usize = 4;
 
-/// The most commands that the next entry waits for.
-const EXPECTED_MAX: usize = 16;
-
 /// What the queue needs to know of a proposal.
 pub(super) trait Queued {
     fn term(&self) -> u64;
@@ -117,7 +114,7 @@ impl<T: Queued> Proposals<T> {
 
     /// Notes that an entry has its outcome. `commands` is the number of commands in that entry.
     pub(super) fn settled(&mut self, commands: usize) {
-        self.expected = (self.in_flight + self.waiting.len()).min(EXPECTED_MAX);
+        self.expected = self.in_flight + self.waiting.len();
         self.in_flight -= commands;
     }
 
@@ -214,6 +211,16 @@ mod tests {
         queue.settled(all);
         queue.rested();
         assert_eq!(push(&mut queue, 1), Next::Send);
+    }
+
+    #[test]
+    fn callers_that_were_split_over_two_rounds_share_the_next_entry() {
+        let mut queue = Proposals::default();
+        assert_eq!((push(&mut queue, 20), queue.take(true).len()), (Next::Send, 20));
+        assert_eq!(push(&mut queue, 10), Next::AwaitRound);
+        queue.settled(20);
+        assert_eq!((push(&mut queue, 19), push(&mut queue, 1)), (Next::Linger, Next::Send));
+        assert_eq!(queue.take(true).len(), 30);
     }
 
     #[test]

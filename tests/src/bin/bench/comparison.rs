@@ -108,7 +108,7 @@ impl Case {
             Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
             Self::Busy(Operation::Batch, _) => &[Plain, Baseline],
             WRITES => &[Etcd, Plain, Baseline, TenTables, Nine, Tls, Guarded, Full, Single],
-            Self::Idle => &[Etcd, Plain, Baseline, Tls, Guarded],
+            Self::Busy(Operation::Write, _) => &[Etcd, Plain, Baseline, Nine, Tls, Guarded],
             _ => &[Etcd, Plain, Baseline, Tls, Guarded],
         }
     }
