@@ -153,7 +153,7 @@ pub struct Hello;
 /// Answers [`Hello`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Greeting {
-    /// Whether the node is stopping. Only release 0.4 reads it.
+    /// Whether the node is stopping.
     pub is_stopping: bool,
     /// Whether it admits replicas now.
     pub is_holder: bool,

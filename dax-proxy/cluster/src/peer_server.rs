@@ -161,7 +161,7 @@ impl PeerServer {
             Vouch::PATH => encode(&cluster.answer_vouch(&read(body)?)),
             Hello::PATH => encode(&read::<Hello>(body).map(|Hello| cluster.answer_hello())?),
             Leave::PATH => encode(&cluster.answer_leave(read(body)?)),
-            Goodbye::PATH => encode(&cluster.answer_goodbye(&read(body)?)),
+            Goodbye::PATH => encode(&cluster.answer_goodbye(&read(body)?).await),
             Renew::PATH => encode(&cluster.answer_renew(read(body)?, received)),
             Apply::PATH => encode(&cluster.answer_apply(&read(body)?, None)),
             Settle::PATH => {

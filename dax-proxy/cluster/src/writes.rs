@@ -8,12 +8,12 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::Cluster;
 use super::election::{ROUND, View};
 use super::forward::{Forward, ForwardError, Forwarded};
-use super::message::{CacheChange, Doubt, Goodbye, Settle, Settled};
+use super::message::{CacheChange, Doubt, Goodbye, Hello, Settle, Settled};
 use super::peer::Peer;
 use super::transport::{PeerError, call};
+use super::{Cluster, PEER_TIMEOUT};
 
 /// How long this node waits for all others to settle. The primary may take longer, because it waits for a lease to run out:
 /// then it is asked again, and so are the others, one of which may have become the primary meanwhile.
@@ -232,13 +232,16 @@ impl Cluster {
         }
     }
 
-    pub(super) fn answer_goodbye(&self, goodbye: &Goodbye) {
-        let (name, now) = (&goodbye.name, Instant::now());
-        if self.is_peer(name) {
-            self.last_heard.lock().insert(name.clone(), LastHeard::SaidGoodbye(now));
-            self.acquaintances.lock().forget(name);
-            self.abandon_primary(|primary| primary == name);
+    /// A goodbye names no process, and may arrive when another one has the name. So this node first asks who runs there.
+    pub(super) async fn answer_goodbye(&self, Goodbye { name }: &Goodbye) {
+        let Some(peer) = self.peers.iter().find(|peer| peer.name == *name) else { return };
+        let greeting = call(self.transport.as_ref(), peer, &Hello, PEER_TIMEOUT / 2).await;
+        if greeting.is_ok_and(|greeting| !greeting.is_stopping) {
+            return;
         }
+        self.last_heard.lock().insert(name.clone(), LastHeard::SaidGoodbye(Instant::now()));
+        self.acquaintances.lock().forget(name);
+        self.abandon_primary(|primary| primary == name);
     }
 
     /// Whether a node of that name was heard of not long ago, and has not said goodbye.

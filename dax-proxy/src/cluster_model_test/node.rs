@@ -35,6 +35,7 @@ use crate::sidecar::Feed;
 pub(super) struct Node {
     pub(super) proxy: Arc<Proxy>,
     pub(super) held: Arc<DrivenStore>,
+    pub(super) peers: Arc<PeerServer>,
     lives: Arc<AtomicBool>,
     tasks: TaskOwner,
 }
@@ -116,13 +117,13 @@ impl Node {
         };
         let peers =
             Arc::new(PeerServer { cluster: Arc::clone(&cluster), handler: Arc::new(handler) });
-        let process = Process { peers, release, lives: Arc::clone(&lives) };
+        let process = Process { peers: Arc::clone(&peers), release, lives: Arc::clone(&lives) };
         network.attach(name, process);
         cluster.start(match fixed {
             Some(primary) => Electorate::Fixed(primary.to_owned()),
             None => Electorate::Lease(Box::new(link)),
         });
-        Arc::new(Self { proxy, held, lives, tasks })
+        Arc::new(Self { proxy, held, peers, lives, tasks })
     }
 
     pub(super) fn lives(&self) -> bool {

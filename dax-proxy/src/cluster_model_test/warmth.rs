@@ -6,9 +6,11 @@ use futures::future::try_join_all;
 use serde_json::json;
 use stator_dax_cache::store::Store as _;
 use stator_dax_cluster::election::LeaseRecord;
+use stator_dax_cluster::message::{Call as _, Goodbye};
+use stator_dax_codec::message::encode;
 use stator_kit::testing::assert_caught;
 use stator_model::Operation;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::network::{Cut, Fault, Release};
 use super::scenarios::SEEDS;
@@ -45,7 +47,7 @@ impl World {
         node.held.usage().entries
     }
 
-    fn began(&self) -> tokio::time::Instant {
+    fn began(&self) -> Instant {
         self.end - super::LASTS
     }
 
@@ -95,6 +97,17 @@ fn both_survivors_keep_what_only_the_killed_primary_was_asked_for() {
         world.node(primary).kill().await;
         sleep(Duration::from_millis(1_100)).await;
         tokio::try_join!(keeps_its_entries(world, one), keeps_its_entries(world, other)).map(drop)
+    });
+}
+
+#[test]
+fn a_late_goodbye_of_an_earlier_process_does_not_end_the_session_with_its_successor() {
+    mostly(async |world| {
+        let (primary, [replica, _]) = world.all_filled().await?;
+        until(|| world.serves_hits(replica)).await;
+        let late = encode(&Goodbye { name: primary.to_owned() });
+        world.node(replica).peers.answer(Goodbye::PATH, &late, Instant::now()).await.unwrap();
+        world.serves_hits(replica).then_some(()).ok_or_else(|| "the session has ended".to_owned())
     });
 }
 
