@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use stator_admin_api::ReplaceNodeResponse;
 use stator_backups::second_store::state::SecondStoreOptions;
-use stator_catalog::message::{ControlOperation, encode};
+use stator_catalog::message::ControlOperation;
 use stator_core::addresses::Addresses;
 use stator_core::options::Upkeep;
 use stator_core::routing::REQUEST_TIMEOUT;
@@ -298,7 +298,10 @@ impl TestNodes {
         let deadline = Instant::now() + SOON;
         loop {
             let (asked, until) = (self.any_node().await, Instant::now() + REQUEST_TIMEOUT);
-            match asked.cluster.control(ControlOperation::ReplaceNode, encode(&order), until).await
+            match asked
+                .cluster
+                .control(ControlOperation::ReplaceNode, order.body(node), until)
+                .await
             {
                 Ok(answer) => {
                     let new: ReplaceNodeResponse = serde_json::from_slice(&answer).unwrap();

@@ -3,6 +3,7 @@
 //! The new node takes over the name, and so the address, the rack and the place in every group. Only its id is new: an id never
 //! votes with two different logs. `members.rs` then brings the groups to what the rows say.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use stator_admin_api::ReplaceNodeResponse;
 use stator_catalog::CatalogState;
@@ -10,7 +11,7 @@ use stator_catalog::rows::{
     CountersRow, GroupRow, NodeRow, ReplacementRow, Row as _, group_key, node_key, replacement_key,
 };
 use stator_core::change::Change;
-use stator_formats::message::decode;
+use stator_formats::message::{decode, encode};
 use stator_formats::{FormatLevel, needs_level};
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
@@ -23,6 +24,14 @@ pub struct ReplaceOrder {
     pub name: String,
     /// See [`ReplacementRow::token`].
     pub token: u128,
+}
+
+impl ReplaceOrder {
+    /// Returns the body of an order that holds only while the node `lost` has the name. A late copy therefore cannot replace a
+    /// later node of that name. Release 0.5 ignores the id, and sends none.
+    pub fn body(&self, lost: NodeId) -> Bytes {
+        encode(&(self, lost))
+    }
 }
 
 /// Gives the name to a new node. An order for a process that has been admitted already changes nothing.
@@ -44,6 +53,11 @@ pub fn plan(
     let before = state.replacements.get(&name);
     if before.is_some_and(|before| before.token == token) {
         return Ok(Change { answer: answer(old).into(), ..Change::default() });
+    }
+    if decode::<(ReplaceOrder, NodeId)>(body).is_ok_and(|(_, lost)| lost != old.node_id) {
+        return Err(ApiError::validation(format!(
+            "Another request has replaced {name} meanwhile. Check `stator status` before you ask again"
+        )));
     }
     if let Some(other) =
         state.replacements.values().find(|row| !row.is_finished && row.name != name)
@@ -103,7 +117,6 @@ mod tests {
 
     use stator_catalog::rows::{FormatsRow, NodeExtras};
     use stator_engine::Keyspace;
-    use stator_formats::message::encode;
     use stator_replication::GroupId;
 
     use super::*;
@@ -199,6 +212,18 @@ mod tests {
     fn the_order_is_that_of_level_2() {
         let encode = |order: &ReplaceOrder| encode(order).to_vec();
         stator_frozen::hold(2, "replace order", encode, |bytes| decode(bytes).ok());
+    }
+
+    #[test]
+    fn a_late_order_does_not_replace_the_successor_of_its_node() {
+        let mut catalog = Catalog::new();
+        catalog.replace("node-3", 8).unwrap();
+        let mut carry_out = |token| {
+            let body = ReplaceOrder { name: "node-3".to_owned(), token }.body(NodeId(3));
+            plan(&body, &catalog.state, &mut catalog.counters).map(|change| change.writes.len())
+        };
+        assert!(carry_out(7).unwrap_err().to_string().contains("has replaced node-3 meanwhile"));
+        assert_eq!(carry_out(8).unwrap(), 0, "a copy of the order that was carried out");
     }
 
     #[test]

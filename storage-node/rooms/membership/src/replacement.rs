@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_admin_api::{ClusterStatus, GroupStatus, NodeState, ReplaceNodeResponse};
 use stator_catalog::CatalogState;
-use stator_catalog::message::{ControlOperation, encode};
+use stator_catalog::message::ControlOperation;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::{FormatLevel, needs_level};
 use stator_kit::task::boxed;
@@ -86,7 +86,7 @@ impl Membership {
         }
         let order = ReplaceOrder { name: name.to_owned(), token };
         let answer =
-            self.cluster.control(ControlOperation::ReplaceNode, encode(&order), deadline).await?;
+            self.cluster.control(ControlOperation::ReplaceNode, order.body(node), deadline).await?;
         let answer: ReplaceNodeResponse = serde_json::from_slice(&answer)
             .map_err(|problem| ApiError::internal(format!("unreadable answer: {problem}")))?;
         tracing::info!(name, node_id = answer.node_id, "a node with an empty volume was replaced");

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_admin_api::{ClusterStatus, NodeState, NodeStatus, ReplaceNodeResponse, Stranger};
-use stator_catalog::message::{ControlOperation, encode};
+use stator_catalog::message::ControlOperation;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
@@ -150,7 +150,8 @@ impl Scrubber {
             Err(wait @ Wait::Checks(_)) => return Admission::Later(wait.in_words()),
             Err(Wait::Obstacle(reason)) => return Admission::Refused(reason),
         }
-        let order = encode(&ReplaceOrder { name: name.clone(), token: *token });
+        let lost = row.filter(|_| is_begun).map_or(*node_id, |begun| begun.node_id);
+        let order = ReplaceOrder { name: name.clone(), token: *token }.body(lost);
         let answer = self.cluster.control(ControlOperation::ReplaceNode, order, deadline).await;
         match answer.map(|answer| serde_json::from_slice(&answer)) {
             Ok(Ok(ReplaceNodeResponse { node_id, incarnation })) => {

@@ -16,6 +16,9 @@
 //! hands the plan out only until the founding is complete. So at most one cluster ever comes out of a set of volumes. A wiped
 //! volume never gets back the vote that its name had: it can only become a node with a new id.
 //!
+//! A copy of the plan may arrive after the founding is complete, at a volume that was wiped meanwhile. So a process accepts a plan
+//! only after it has asked the first founder itself, and has heard of no complete founding.
+//!
 //! The plan comes with the format level at which the cluster begins. The first identity file already names that level, so a
 //! program that does not know the level never opens the volume.
 
@@ -118,6 +121,8 @@ pub struct Bootstrap {
     volume: Mutex<Option<VolumeIdentity>>,
     /// Whether the volume is marked as that of a node that must stay out of the cluster.
     is_retired: AtomicBool,
+    /// Whether the first founder has answered this process's last round of questions, and no peer was in a complete cluster.
+    awaits_plan: AtomicBool,
     outcome: watch::Sender<Outcome>,
     /// A random number that identifies this process when it asks to join. It is never stored, so a restart makes another one.
     token: OnceLock<u128>,
@@ -159,6 +164,7 @@ impl Bootstrap {
             options,
             volume: Mutex::new(found),
             is_retired,
+            awaits_plan: AtomicBool::new(false),
             outcome: watch::channel(outcome).0,
             token: OnceLock::new(),
             renewal_token: Mutex::default(),

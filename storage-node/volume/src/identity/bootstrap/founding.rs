@@ -1,5 +1,7 @@
 //! The founding of a cluster by empty volumes: the first name mints a plan, and hands it to all others.
 
+use std::sync::atomic::Ordering;
+
 use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource;
 use stator_replication::rpc::Transport;
@@ -14,6 +16,10 @@ use super::{Bootstrap, BootstrapError, Outcome, check, hex_id};
 impl Bootstrap {
     /// Stores the founder's plan, and answers whether that has succeeded.
     pub(super) fn answer_plan(&self, plan: Founding, level: FormatLevel) -> Answer {
+        if self.volume.lock().is_none() && !self.awaits_plan.load(Ordering::Relaxed) {
+            let name = &self.options.name;
+            return Answer::Refused(format!("{name} has not yet heard that a founding is open"));
+        }
         match self.accept(plan, level) {
             Ok(()) => Answer::Stored,
             Err(reason) => Answer::Refused(reason),
@@ -86,6 +92,9 @@ impl Bootstrap {
                 _ => silent.push(peer.clone()),
             }
         }
+        let first_has_answered =
+            reports.iter().any(|report| Some(&report.name) == self.options.peers.first());
+        self.awaits_plan.store(first_has_answered && members.is_empty(), Ordering::Relaxed);
         // The founder may have handed out its plan in the meantime.
         if self.volume.lock().is_some() {
             return Ok(());

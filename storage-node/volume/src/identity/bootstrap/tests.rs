@@ -111,6 +111,12 @@ impl Fixture {
         node.look_around(&self.net, &SeededRandom::new(1)).await.unwrap();
     }
 
+    async fn step_all(&self, nodes: &[Arc<Bootstrap>]) {
+        for node in nodes {
+            self.step(node).await;
+        }
+    }
+
     /// The format level of each volume, as its file says.
     fn levels(&self) -> Vec<Option<FormatLevel>> {
         let read = |dir: &TempDir| volume::read(dir.path(), FormatLevel::NEWEST).unwrap();
@@ -168,7 +174,7 @@ async fn founders_of_several_releases_begin_with_the_newest_level_that_all_know(
 async fn a_node_that_goes_back_to_an_older_program_in_the_middle_gets_no_plan_of_a_newer_level() {
     let fixture = Fixture::new();
     let nodes = [fixture.start(0), fixture.start(1), fixture.start(2)];
-    fixture.step(&nodes[0]).await;
+    fixture.step_all(&nodes).await;
     fixture.net.old.lock().insert(contact_at(2));
     let held = nodes[0].volume.lock().clone().unwrap();
     nodes[0].hand_out(held.clone(), &fixture.net).await.unwrap();
@@ -181,11 +187,11 @@ async fn a_node_that_goes_back_to_an_older_program_in_the_middle_gets_no_plan_of
     assert!(matches!(&outcome, Outcome::Waiting(reason) if reason.contains(&why)), "{outcome:?}");
     // A program that can read the message, and does not know the level.
     fixture.net.old.lock().clear();
-    fixture.start_at(2, FormatLevel::FIRST);
+    fixture.step(&fixture.start_at(2, FormatLevel::FIRST)).await;
     nodes[0].hand_out(held.clone(), &fixture.net).await.unwrap();
     assert_eq!(fixture.levels()[2], None);
     // The newer program is back.
-    fixture.start(2);
+    fixture.step(&fixture.start(2)).await;
     nodes[0].hand_out(held, &fixture.net).await.unwrap();
     assert_eq!(fixture.levels(), [Some(FormatLevel::NEWEST); 3]);
 }
@@ -242,6 +248,24 @@ async fn cluster() -> (Fixture, Arc<Bootstrap>) {
     a.unwrap();
     let [first, ..] = nodes;
     (fixture, first)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_founding_plan_gives_a_wiped_volume_no_vote() {
+    let (mut fixture, first) = cluster().await;
+    let identity = first.volume.lock().clone().unwrap();
+    let late = encode(&Ask::FoundAt(identity.level, identity.founding));
+    fixture.dirs[2] = tempfile::tempdir().unwrap();
+    let wiped = fixture.start(2);
+    let is_refused = || matches!(decode(&wiped.answer(&late)), Ok(Answer::Refused(_)));
+    assert!(is_refused(), "before it has asked its peers");
+    let peers = std::mem::take(&mut *fixture.net.nodes.lock());
+    fixture.step(&wiped).await;
+    assert!(is_refused(), "while its peers are silent");
+    *fixture.net.nodes.lock() = peers;
+    fixture.step(&wiped).await;
+    assert!(is_refused(), "when it knows of the cluster");
+    assert_eq!(fixture.levels()[2], None);
 }
 
 impl Fixture {
@@ -348,7 +372,7 @@ async fn members_tell_where_they_reach_others_and_not_themselves() {
 async fn a_founder_that_crashed_between_peers_goes_on_with_the_same_plan() {
     let fixture = Fixture::new();
     let nodes = [fixture.start(0), fixture.start(1), fixture.start(2)];
-    fixture.step(&nodes[0]).await;
+    fixture.step_all(&nodes).await;
     // The third node is gone while the founder hands out its plan.
     let third = fixture.net.nodes.lock().remove(&contact_at(2)).unwrap();
     let held = nodes[0].volume.lock().clone().unwrap();
