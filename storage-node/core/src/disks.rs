@@ -66,6 +66,13 @@ impl Disks {
         self.is_pacing.load(Ordering::Relaxed)
     }
 
+    /// Returns the most bytes that one batch of writes should append. `None` unless writes are paced.
+    ///
+    /// A grant is charged after the fact, so a larger batch would exceed the pace.
+    pub(crate) fn burst_bytes(&self) -> Option<usize> {
+        self.is_pacing().then(|| self.pace.lock().burst_bytes()).flatten()
+    }
+
     /// Whether any disk may refuse or delay a write. If not, a write need not count its bytes.
     pub fn is_limiting(&self) -> bool {
         self.is_pacing() || self.is_any_short()

@@ -112,9 +112,11 @@ impl Cluster {
         self.replication.ticker().tick(period)
     }
 
-    /// Returns the size limit for a batch of background work: what this node's links carry in time, at most `bytes_max`.
+    /// Returns the size limit for a batch of background work: what this node's links carry in time and the pace of the
+    /// disks allows, at most `bytes_max`.
     pub fn batch_bytes(&self, bytes_max: usize) -> usize {
-        self.replication.links().batch_bytes(bytes_max)
+        let carried = self.replication.links().batch_bytes(bytes_max);
+        self.disks.burst_bytes().map_or(carried, |burst| burst.min(carried))
     }
 
     /// Returns the timeout for a call to `node`: `limit`, which suits a fast network, plus two round trips.

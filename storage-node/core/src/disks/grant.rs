@@ -4,7 +4,6 @@
 //! its table may be too far ahead of its pace. Otherwise the table is charged, and gets a grant.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use stator_admin_api::DiskStatus;
 use stator_catalog::message::Refusal;
@@ -17,14 +16,13 @@ use stator_replication::GroupId;
 use stator_volume::disk::shortage_text;
 use tokio::time::{Instant, sleep_until};
 
+use super::pace::AHEAD_MAX;
 use crate::Cluster;
 
 /// The throttling reason of a write whose table is too far ahead of its pace.
 pub const THROTTLING_REASON: &str = "TableWriteDiskSpaceExceeded";
 const THROTTLED: &str = "Writes to this table are throttled while a nearly full disk frees the \
                          space of deleted and overwritten items";
-/// A table that is further ahead of its pace gets no grant.
-const AHEAD_MAX: Duration = Duration::from_millis(2_500);
 
 /// Why a new write gets no grant. Nothing was logged or charged.
 #[derive(Debug)]

@@ -19,6 +19,8 @@ use tokio::time::Instant;
 const FILL_SECONDS: u64 = 120;
 const FILL_SECONDS_BEYOND_CUSHION: u64 = 4;
 const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
+/// A table that is further ahead of its pace gets no grant.
+pub(super) const AHEAD_MAX: Duration = Duration::from_millis(2_500);
 /// A table owes no more than this, so that one burst does not stop it for long.
 const DEBT_MAX: Duration = Duration::from_secs(15);
 
@@ -87,6 +89,12 @@ impl Pace {
         self.paid_at.insert(table, (owed_from + cost).min(now + DEBT_MAX));
     }
 
+    /// Returns the bytes that the slowest group's pace pays for within [`AHEAD_MAX`].
+    pub(super) fn burst_bytes(&self) -> Option<usize> {
+        let rate = self.rates.values().map(|rate| rate.adding).min()?;
+        usize::try_from(u128::from(rate) * AHEAD_MAX.as_millis() / 1_000).ok()
+    }
+
     fn rate(&self, groups: &[GroupId]) -> Option<Rate> {
         groups.iter().filter_map(|group| self.rates.get(group)).copied().reduce(Rate::lower)
     }
@@ -127,6 +135,7 @@ mod tests {
         pace.charge(quiet, &[tight], adding(1_000), now);
         assert_eq!((wait(&pace, busy, tight), wait(&pace, quiet, tight)), (Some(500), Some(2)));
         assert_eq!(wait(&pace, busy, ample), None);
+        assert_eq!((pace.burst_bytes(), Pace::default().burst_bytes()), (Some(2_500_000), None));
         pace.charge(busy, &[tight], adding(1 << 30), now);
         assert_eq!(wait(&pace, busy, tight), Some(DEBT_MAX.as_millis()));
     }
