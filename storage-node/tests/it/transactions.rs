@@ -95,6 +95,25 @@ async fn every_node_takes_transactions_over_all_groups() {
     assert_eq!(item["n"]["N"], "1");
 }
 
+/// The engine has a new lock a moment before the leader's list of locks has it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_also_waits_for_a_lock_that_is_just_being_taken() {
+    let (cluster, client) = Cluster::with_orders().await;
+    let (keys, is_written) = (names("d", 20), AtomicBool::new(false));
+    let write = async {
+        for _ in 0..60 {
+            client.call(cluster.nodes[0].api, "TransactWriteItems", add_one(&keys)).await;
+        }
+        is_written.store(true, Ordering::Relaxed);
+    };
+    let read = async |at: usize| {
+        while !is_written.load(Ordering::Relaxed) {
+            client.call(cluster.nodes[at % 3].api, "TransactGetItems", reads(&keys[at..=at])).await;
+        }
+    };
+    tokio::join!(write, futures::future::join_all((0..9).map(read)));
+}
+
 /// Clients that each send one transaction after another.
 #[derive(Default)]
 struct Load {

@@ -18,6 +18,7 @@ use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ReadVersionsMessage, Version};
 use stator_core::routing::RouteError;
 use stator_engine::{EngineSnapshot, Keyspace};
+use stator_group::leader::Leader;
 use stator_group::locks::{LockWait, WAIT_MAX};
 use stator_group::state::deletion_mark_of;
 use stator_group::transaction_rows::lock_key;
@@ -182,28 +183,37 @@ impl Transactions {
         let local = self.cluster.local_group(message.group)?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
-        let keys = Vec::from_iter(message.keys.iter().map(|(_, key)| key.clone()));
-        let mut latches = Vec::new();
-        if message.with_items && leader.locked_key(&keys, None)?.is_some() {
-            latches =
+        let mut versions = self.versions_now(&leader, message)?;
+        // The snapshot decides whether to wait, because the leader's list of locks follows the engine.
+        if message.with_items && versions.iter().any(|version| version.is_locked) {
+            let keys = Vec::from_iter(message.keys.iter().map(|(_, key)| key.clone()));
+            let _latches =
                 leader.latch_unlocked(&keys, None, LockWait::WhileLocksChange, deadline).await?;
             // The wait may have outlasted the term.
             local.lead_in(leader.term())?;
+            versions = self.versions_now(&leader, message)?;
         }
-        // Before the check, so that it has the items of every partition that has not ended.
-        let state = self.cluster.engine.snapshot();
-        drop(latches);
         for (partition, key) in &message.keys {
+            self.throughput.traffic.read(*partition, key);
+        }
+        Ok(versions)
+    }
+
+    /// Reads items with their versions from one snapshot.
+    fn versions_now(
+        &self,
+        leader: &Leader,
+        message: &ReadVersionsMessage,
+    ) -> Result<Vec<Version>, Refusal> {
+        // Before the checks, so that it has the items of every partition that has not ended.
+        let state = self.cluster.engine.snapshot();
+        let read = |(partition, key): &(PartitionId, Bytes)| {
             if leader.known(*partition)?.is_over() {
                 return Err(Refusal::StaleRoute);
             }
-            self.throughput.traffic.read(*partition, key);
-        }
-        message
-            .keys
-            .iter()
-            .map(|(partition, key)| version(&*state, *partition, key, message.with_items))
-            .collect()
+            version(&*state, *partition, key, message.with_items)
+        };
+        message.keys.iter().map(read).collect()
     }
 }
 
