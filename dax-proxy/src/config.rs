@@ -84,7 +84,7 @@ pub enum ConfigError {
     #[error("{0} {1}: dev and sidecar listen on loopback addresses only")]
     NotLoopback(&'static str, SocketAddr),
     /// A failover must not lose TLS.
-    #[error("--upstream must have only http URLs, or only https URLs")]
+    #[error("--upstream or --cluster must have only http URLs, or only https URLs")]
     MixedSchemes,
     /// A sidecar has neither an access key nor a role to sign with.
     #[error(

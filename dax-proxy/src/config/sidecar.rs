@@ -10,15 +10,15 @@ use stator_audit::AuditArgs;
 use stator_kit::sigv4::AccessKeyArgs;
 use stator_kit::telemetry::TelemetryArgs;
 
-use super::{ConfigError, SizeArgs, checked_upstream};
+use super::{ConfigError, SizeArgs, checked_upstreams, endpoint};
 use crate::run::{AccessOptions, Options, Role, UpstreamKey};
 
 /// The flags of `dax-proxy sidecar`.
 #[derive(Args, Debug)]
 pub struct SidecarArgs {
-    /// Endpoint of the cache cluster, http or https.
-    #[arg(long, env = "STATOR_CLUSTER")]
-    cluster: Uri,
+    /// Endpoint of the cache cluster, http or https. With several, separated by commas, the sidecar uses those that answer.
+    #[arg(long, env = "STATOR_CLUSTER", value_delimiter = ',', value_parser = endpoint, required = true)]
+    cluster: Vec<Uri>,
     /// PEM file of the CA certificates that an https endpoint is verified against. It is read again when it changes.
     #[arg(
         long,
@@ -82,9 +82,10 @@ impl SidecarArgs {
             }
             _ => return Err(ConfigError::NoKeyOrRole),
         };
+        let (upstream, other_upstreams) = checked_upstreams(cluster)?;
         Ok(Options {
-            upstream: checked_upstream(cluster)?,
-            other_upstreams: Vec::new(),
+            upstream,
+            other_upstreams,
             list_table: None,
             upstream_ca_file: cluster_ca_file,
             upstream_key,

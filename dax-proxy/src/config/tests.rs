@@ -53,12 +53,13 @@ fn dev_stays_on_loopback_and_serve_has_a_key_or_looks_for_one() {
 
 #[test]
 fn a_sidecar_stays_on_loopback_and_has_a_key() {
-    let sidecar = ["dax-proxy", "sidecar", "--cluster", "http://dax:8111"];
+    let sidecar = ["dax-proxy", "sidecar", "--cluster", "http://a:8111,http://b:8111"];
     assert!(matches!(options(&sidecar), Err(ConfigError::NoKeyOrRole)));
     let with_key =
         [&sidecar[..], &["--aws-access-key-id", "a", "--aws-secret-access-key", "b"]].concat();
     let made = options(&with_key).unwrap();
     assert!(made.sidecar && made.region.is_none() && !made.cache.strong_fills);
+    assert_eq!(made.other_upstreams, ["http://b:8111"]);
     let open = [&with_key[..], &["--listen", "0.0.0.0:8111"]].concat();
     let refused = options(&open);
     assert!(matches!(refused, Err(ConfigError::NotLoopback(..))));

@@ -178,6 +178,21 @@ async fn what_is_written_through_any_node_is_seen_and_then_held() {
 }
 
 #[tokio::test]
+async fn a_sidecar_with_several_endpoints_outlasts_the_node_that_it_follows() {
+    let mut cluster = Nodes::start(3, Election::FirstPeer).await;
+    cluster.ready(&[0, 1, 2]).await;
+    let [first, other] = [1, 2]
+        .map(|node| format!("http://{}", cluster.nodes[node].running.as_ref().unwrap().address));
+    let other_upstreams = vec![other.parse().unwrap()];
+    let sidecar = Sidecar::start_with(Options { other_upstreams, ..sidecar_options(first) }).await;
+    sidecar.settles("a", None).await;
+    cluster.stop(1).await;
+    assert_eq!(sidecar.get("b").await.status, 200);
+    cluster.put(0, "a", "1").await;
+    sidecar.settles("a", Some("1")).await;
+}
+
+#[tokio::test]
 async fn an_item_of_ones_own_is_not_fetched_again_when_its_change_is_told() {
     let cluster = Nodes::start(3, Election::FirstPeer).await;
     cluster.ready(&[0, 1, 2]).await;
