@@ -13,6 +13,8 @@ use crate::name::segment;
 use crate::output::print;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
+const REASONS: &str =
+    "Groups are packed only if they have the same nodes, and are small and quiet enough to be one.";
 
 pub(super) async fn run(admin: &Client, table: &str) -> Result<ExitCode> {
     let (path, mut told) = (format!("/v1/tables/{}/pack", segment(table)?), None);
@@ -25,15 +27,15 @@ pub(super) async fn run(admin: &Client, table: &str) -> Result<ExitCode> {
             count => format!("{count} groups"),
         };
         if is_complete {
-            let reason = match groups.len() {
-                1 => "",
-                _ => ", which have different nodes, or are too large or too busy to be one",
+            let outcome = match groups.len() {
+                1 => format!("{table} is packed into {place}\n"),
+                _ => format!("{table} stays in {place}. {REASONS}\n"),
             };
-            print(&format!("{table} is packed into {place}{reason}\n")).await?;
+            print(&outcome).await?;
             return Ok(ExitCode::SUCCESS);
         }
         if told.replace(groups.len()) != Some(groups.len()) {
-            print(&format!("{table} is in {place}; `stator status` shows the moves\n")).await?;
+            print(&format!("{table} is in {place}; waiting for the balancer\n")).await?;
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
