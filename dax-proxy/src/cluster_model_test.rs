@@ -551,7 +551,7 @@ fn every_mistake_is_caught() {
         (Mistake::ChangesAreNotCarriedOut, 0),
         (Mistake::LeasesLastTooLong, 2),
         (Mistake::SilenceIsConsent, 0),
-        (Mistake::SessionsBeginWithWhatWasHeld, 14),
+        (Mistake::SessionsBeginWithWhatWasHeld, 8),
         (Mistake::NothingIsReplayed, 10),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),

@@ -413,7 +413,14 @@ def test_a_bucket_loses_only_the_files_of_earlier_copies(node: str, tmp_path: Pa
                 time.sleep(0.5)
                 return list(folder.glob(f"data/{old}-*")) == foreign[1:2]
 
+            def has_last_write() -> bool:
+                files = folder.glob("data/*-changes-*.parquet")
+                rows = (row for file in files for row in pyarrow.parquet.read_table(file).to_pylist())
+                last = items_of(table)["order 1"]["last"]["S"]
+                return any(row.get("last") == last for row in rows)
+
             eventually(is_retired)
+            eventually(has_last_write)
             assert all(file.exists() for file in foreign)
             assert "cannot be deleted" not in (tmp_path / "run/log").read_text()
     # DuckDB would download an extension to read S3.
