@@ -106,5 +106,5 @@ fn a_replica_that_goes_before_its_group_has_let_it_go_is_caught() {
         let (violations, _) = simulate(run(seed, Some(Fault::MembersNotAsked)));
         violations.iter().any(|violation| violation.contains("counts on a replica"))
     };
-    assert_caught(0, (0..SEEDS_WITH_BUG).map(|number| number * 2), is_caught);
+    assert_caught(2, (0..SEEDS_WITH_BUG).map(|number| number * 2), is_caught);
 }
