@@ -234,5 +234,5 @@ fn a_write_that_misses_the_one_before_it_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_failed_condition_that_is_answered_before_its_round_is_caught() {
-    is_caught(Fault::AnsweredBeforeRound, 1);
+    is_caught(Fault::AnsweredBeforeRound, 0);
 }

@@ -286,5 +286,5 @@ fn an_answer_that_is_not_logged_after_an_unanswered_attempt_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_copy_that_is_executed_is_caught() {
-    is_caught(Fault::StampsIgnored, 1);
+    is_caught(Fault::StampsIgnored, 2);
 }
