@@ -68,7 +68,7 @@ impl Disks {
 
     /// Returns the most bytes that one batch of writes should append. `None` unless writes are paced.
     ///
-    /// A grant is charged after the fact, so a larger batch would exceed the pace.
+    /// The pace delays only the writes after a grant, so one larger batch would exceed it.
     pub(crate) fn burst_bytes(&self) -> Option<usize> {
         self.is_pacing().then(|| self.pace.lock().burst_bytes()).flatten()
     }

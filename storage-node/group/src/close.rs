@@ -92,7 +92,7 @@ impl Closing {
 }
 
 impl Leader {
-    /// Takes the first three steps, with the locks that `counts` picks.
+    /// Takes the first three steps. Only locks for which `counts` is true hold the timestamp back.
     ///
     /// # Errors
     /// [`Refusal::NotExecuted`] if a write is not settled before the deadline.

@@ -18,7 +18,7 @@ use stator_volume::checked_clock::APART_MAX;
 
 use super::Archive;
 
-/// A lock in a table that has given up waiting for its key.
+/// A lock in a table whose key has been missing for so long that the archive no longer waits for it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StrandedLock {
     pub(super) holder: Holder,
@@ -27,7 +27,9 @@ pub(super) struct StrandedLock {
 }
 
 impl StrandedLock {
-    /// Whether a span that began at `span_millis` may have a copy from before the lock. Another node's clock gave that time.
+    /// Whether the span that began at `span_millis` may have copied the item before it was locked.
+    ///
+    /// `span_millis` is by another node's clock, so the comparison allows for clock skew.
     pub(super) fn concerns(&self, span_millis: u64) -> bool {
         u128::from(span_millis.saturating_sub(Hlc(self.holder.hlc).millis()))
             <= APART_MAX.as_millis()
