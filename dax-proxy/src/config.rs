@@ -140,8 +140,9 @@ impl Command {
     /// How long new clients are served after SIGTERM.
     pub fn lame_duck(&self) -> Duration {
         match self {
-            Self::Dev(_) | Self::Sidecar(_) => Duration::ZERO,
-            Self::Serve(args) => args.lame_duck(),
+            Self::Dev(args) => args.cluster.lame_duck(),
+            Self::Serve(args) => args.cluster.lame_duck(),
+            Self::Sidecar(_) => Duration::ZERO,
         }
     }
 

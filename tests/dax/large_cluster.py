@@ -25,6 +25,7 @@ from nodes import NODES, make_table
 
 BATCH = 100
 ENTRY_BYTES = 600
+LOG_LINES = 30
 TABLE = "large"
 Json = dict[str, Any]
 
@@ -148,6 +149,7 @@ def disturb(caches: list[Cache], load: Load, entries: int) -> None:
             load.serving = [cache for cache in caches if cache is not primary]
             time.sleep(1)
             primary.end(signal.SIGTERM)
+            assert primary.process.returncode == 0, f"{primary.name} ended with {primary.process.returncode}"
             primary_of(load.serving)
         with load.measured("it joins again"):
             start_warm(primary, entries)
@@ -170,6 +172,12 @@ def disturb(caches: list[Cache], load: Load, entries: int) -> None:
     left = [cache.metric("item_cache_entries") / entries for cache in load.serving]
     print("\nentries left on the survivors:", ", ".join(f"{share:.2%}" for share in left))
     assert min(left) >= 0.99 and not any(cache.metric("cluster_warming") for cache in load.serving)
+
+
+def print_logs(caches: list[Cache]) -> None:
+    for cache in caches:
+        assert cache.log is not None
+        print(f"\nthe log of {cache.name} ends with:", *cache.log.read_text().splitlines()[-LOG_LINES:], sep="\n")
 
 
 def main() -> None:
@@ -198,6 +206,9 @@ def main() -> None:
             client.start()
         try:
             disturb(caches, load, entries)
+        except AssertionError:
+            print_logs(caches)
+            raise
         finally:
             load.is_over = True
             for client in clients:

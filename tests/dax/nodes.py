@@ -166,6 +166,8 @@ class Nodes:
         self.store_url = self.store.url
         peers = {name: free_address() for name in NODES}
         shared = ["--insecure-peers", "--lease=caches", "--peers", ",".join(f"{name}={at}" for name, at in peers.items())]
+        # Without a lame duck a planned stop is quick, and as abrupt as it can be.
+        shared.append("--lame-duck-millis=0")
         self.caches = {
             name: DaxProxy("dev", folder / name, self.store_url, *shared, f"--node-name={name}", f"--peer-listen={at}").spawn()
             for name, at in peers.items()

@@ -26,6 +26,7 @@ def caches(node: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list
     folder: pathlib.Path = tmp_path_factory.mktemp("lease-table")
     peers = {name: free_address() for name in NODES}
     shared = ["--coherent", "--lease-table", LEASES, "--peers", ",".join(f"{name}={at}" for name, at in peers.items())]
+    shared.append("--lame-duck-millis=0")
     upstreams = f"http://{free_address()},{node}"
     started = [
         Cache(folder, upstreams, *shared, "--node-name", name, "--peer-listen", at, name=name)

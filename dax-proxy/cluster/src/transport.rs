@@ -147,7 +147,7 @@ impl Transport for HttpTransport {
     ) -> BoxFuture<'static, Result<Forwarded, ForwardError>> {
         let uri = self.uri(peer, request.purpose.path());
         let request = request.into_http(uri);
-        let client = self.forwards.clone();
+        let (client, name) = (self.forwards.clone(), peer.name.clone());
         Box::pin(async move {
             match client.send(request, deadline).await {
                 Ok(response) if response.status() == StatusCode::MISDIRECTED_REQUEST => {
@@ -156,11 +156,16 @@ impl Transport for HttpTransport {
                 Ok(response)
                     if response.status() == STAMP_REFUSED && response.body().is_empty() =>
                 {
+                    tracing::debug!(peer = name, "the primary refused a forwarded write's stamp");
                     Err(ForwardError::Lost)
                 }
                 Ok(response) => Ok(Forwarded::of_http(response)),
                 Err(ClientError::NotSent(_)) => Err(ForwardError::NotSent),
-                Err(_) => Err(ForwardError::Lost),
+                Err(error) => {
+                    let error = &error as &dyn Error;
+                    tracing::debug!(peer = name, error, "a forwarded request got no answer");
+                    Err(ForwardError::Lost)
+                }
             }
         })
     }

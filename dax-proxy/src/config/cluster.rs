@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
@@ -10,6 +11,9 @@ use stator_dax_cluster::peer::Peer;
 
 use super::{ConfigError, table_name};
 use crate::run::{ClusterOptions, PrimaryOptions};
+
+/// A DAX client uses a list of nodes for about four seconds, and a node passes one on for three.
+const CLUSTER_LAME_DUCK: Duration = Duration::from_secs(10);
 
 /// The flags that make a node part of a cache cluster.
 #[derive(Args, Clone, Debug)]
@@ -40,11 +44,18 @@ pub struct ClusterArgs {
     /// Let nodes connect to each other without TLS. Anyone who can reach the peer port can then write as any caller.
     #[arg(long, env = "STATOR_INSECURE_PEERS", value_parser = BoolishValueParser::new())]
     insecure_peers: bool,
+    /// Milliseconds between SIGTERM and the closing of the ports. New clients are still served in that time, so that load
+    /// balancers and DAX clients can move to other nodes. The default is 10000 with --peers, and else 0.
+    #[arg(long, env = "STATOR_LAME_DUCK_MILLIS", value_parser = clap::value_parser!(u64).range(..=60_000))]
+    lame_duck_millis: Option<u64>,
 }
 
 impl ClusterArgs {
-    pub(super) fn has_peers(&self) -> bool {
-        !self.peers.is_empty()
+    /// How long the node serves on after SIGTERM. A primary hands its lease over in that time, so a stop without a lame duck
+    /// can fail the writes that replicas have forwarded.
+    pub(super) fn lame_duck(&self) -> Duration {
+        let default = if self.peers.is_empty() { Duration::ZERO } else { CLUSTER_LAME_DUCK };
+        self.lame_duck_millis.map_or(default, Duration::from_millis)
     }
 
     /// `None` without peers. `insecure` is for peers on loopback, which need no TLS.
@@ -54,8 +65,16 @@ impl ClusterArgs {
         listen: SocketAddr,
         insecure: bool,
     ) -> Result<Option<ClusterOptions>, ConfigError> {
-        let Self { peers, node_name, advertise, lease, lease_table, peer_tls_dir, insecure_peers } =
-            self;
+        let Self {
+            peers,
+            node_name,
+            advertise,
+            lease,
+            lease_table,
+            peer_tls_dir,
+            insecure_peers,
+            lame_duck_millis: _,
+        } = self;
         let Some(first) = peers.first().map(|peer| peer.name.clone()) else {
             return match lease.or(lease_table) {
                 Some(_) => Err(ConfigError::UnusedLease),

@@ -43,7 +43,7 @@ pub struct DevArgs {
     #[arg(long, env = "STATOR_PEER_LISTEN", default_value = "127.0.0.1:8112")]
     peer_listen: SocketAddr,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    pub(super) cluster: ClusterArgs,
     /// Where the node keeps its identity. Without it, the node has a new one after each start.
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: Option<PathBuf>,

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -16,9 +15,6 @@ use super::{
     tls_options,
 };
 use crate::run::{AccessOptions, Options, UpstreamKey};
-
-/// A DAX client uses a list of nodes for about four seconds, and a node passes one on for three.
-const CLUSTER_LAME_DUCK: Duration = Duration::from_secs(10);
 
 /// The flags of `dax-proxy serve`.
 #[derive(Args, Debug)]
@@ -53,7 +49,7 @@ pub struct ServeArgs {
     #[arg(long, env = "STATOR_PEER_LISTEN", default_value = "0.0.0.0:8112")]
     peer_listen: SocketAddr,
     #[command(flatten)]
-    cluster: ClusterArgs,
+    pub(super) cluster: ClusterArgs,
     /// Port for liveness, readiness, metrics and the log filter.
     #[arg(long, env = "STATOR_OPS_LISTEN", default_value = "0.0.0.0:9091")]
     ops_listen: SocketAddr,
@@ -64,10 +60,6 @@ pub struct ServeArgs {
     /// creates it when a DAX client first needs a list. With a key of kind cache, its name must begin with stator-cache.
     #[arg(long, env = "STATOR_LIST_TABLE", value_parser = table_name)]
     list_table: Option<String>,
-    /// Milliseconds between SIGTERM and the closing of the ports. New clients are still served in that time, so that load
-    /// balancers and DAX clients can move to other nodes. The default is 10000 with --peers, and else 0.
-    #[arg(long, env = "STATOR_LAME_DUCK_MILLIS", value_parser = clap::value_parser!(u64).range(..=60_000))]
-    lame_duck_millis: Option<u64>,
     #[command(flatten)]
     tls: UpstreamTlsArgs,
     #[command(flatten)]
@@ -85,11 +77,6 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    pub(super) fn lame_duck(&self) -> Duration {
-        let default = if self.cluster.has_peers() { CLUSTER_LAME_DUCK } else { Duration::ZERO };
-        self.lame_duck_millis.map_or(default, Duration::from_millis)
-    }
-
     pub(super) fn options(self) -> Result<Options, ConfigError> {
         let Self {
             upstream,
@@ -105,7 +92,6 @@ impl ServeArgs {
             ops_listen,
             data_dir,
             list_table,
-            lame_duck_millis: _,
             tls,
             cache,
             key,

@@ -137,19 +137,22 @@ fn several_upstreams_have_one_scheme() {
 
 #[test]
 fn a_node_with_peers_has_a_lame_duck_by_default_and_lists_may_have_spaces() {
-    let lame_duck = |flags: &[&str]| {
-        let serve = [
-            "dax-proxy",
-            "serve",
-            "--upstream=http://a:1, http://b:1",
-            "--credentials-file=c",
-            "--data-dir=d",
-        ];
-        command_of(Cli::parse_from([&serve, flags].concat())).lame_duck().as_secs()
-    };
-    let peers = "--peers=a=a:1, b=b:1";
-    assert_eq!(
-        [lame_duck(&[]), lame_duck(&[peers]), lame_duck(&[peers, "--lame-duck-millis=0"])],
-        [0, 10, 0]
-    );
+    let serve = [
+        "dax-proxy",
+        "serve",
+        "--upstream=http://a:1, http://b:1",
+        "--credentials-file=c",
+        "--data-dir=d",
+    ];
+    for mode in [&serve[..], &["dax-proxy", "dev"]] {
+        let lame_duck = |flags: &[&str]| {
+            command_of(Cli::parse_from([mode, flags].concat())).lame_duck().as_secs()
+        };
+        let peers = "--peers=a=a:1, b=b:1";
+        assert_eq!(
+            [lame_duck(&[]), lame_duck(&[peers]), lame_duck(&[peers, "--lame-duck-millis=0"])],
+            [0, 10, 0],
+            "{mode:?}"
+        );
+    }
 }

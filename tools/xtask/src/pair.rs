@@ -81,6 +81,8 @@ fn start(
         command.args(["--upstream", &format!("http://{}", endpoints.node), "--peer-listen", peers]);
         if cache.cluster {
             command.args(["--peers", &all.join(","), "--node-name", name, "--insecure-peers"]);
+            // The nodes stop together, so none has a successor to hand over to.
+            command.arg("--lame-duck-millis=0");
         }
         if let Some(folder) = cache.certificate.filter(|_| number == 0) {
             command.args(["--tls-listen", &endpoints.cache_tls, "--tls-dir"]).arg(folder);

@@ -138,6 +138,8 @@ impl<'a> Programs<'a> {
                     &peers.join(","),
                 ])
                 .args(["--lease-table", "cache-lease"]);
+            // The nodes stop together, so none has a successor to hand over to.
+            command.arg("--lame-duck-millis=0");
         }
         // It stops first, so that it can finish its requests to the storage nodes.
         let child = OwnedChild::start_logged(cache.name, &mut command, self.log(cache.name))?;
