@@ -45,7 +45,7 @@ spec:
                 description: JSON documents by name.
                 type: object
               overlapSeconds:
-                description: 'How long the previous key stays valid. It also stays while a pod of this namespace has it in its environment. Absent: 86400.'
+                description: "How long the previous key stays valid. It also stays while a pod of this namespace has it in its environment. Absent: 86400."
                 format: int32
                 minimum: 0.0
                 type: integer
@@ -58,7 +58,7 @@ spec:
                   type: string
                 type: array
               policyRefs:
-                description: '`Policy` objects of this namespace and storage cluster.'
+                description: "`Policy` objects of this namespace and storage cluster."
                 items:
                   properties:
                     from:
@@ -81,7 +81,7 @@ spec:
                 minimum: 0.0
                 type: integer
               rotateAfterDays:
-                description: 'The operator rotates a key of this age. Absent: never.'
+                description: "The operator rotates a key of this age. Absent: never."
                 format: int32
                 maximum: 3650.0
                 minimum: 1.0
@@ -91,7 +91,7 @@ spec:
                 description: Where the key is valid.
                 properties:
                   storageCluster:
-                    description: 'The `StorageCluster` of this namespace. Absent: `default`.'
+                    description: "The `StorageCluster` of this namespace. Absent: `default`."
                     maxLength: 40
                     minLength: 1
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -104,7 +104,7 @@ spec:
             description: Observed state in IAM.
             properties:
               accessKeyID:
-                description: 'For an `AccessKey`: the key that its Secret last held.'
+                description: "For an `AccessKey`: the key that its Secret last held."
                 type: string
               ackResourceMetadata:
                 description: ARN, account and Region.
@@ -145,10 +145,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -172,7 +172,7 @@ spec:
         title: AccessKey
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 54 characters, so that the name of the user fits'
+        - message: "metadata.name: at most 54 characters, so that the name of the user fits"
           rule: self.metadata.name.size() <= 54
     served: true
     storage: true

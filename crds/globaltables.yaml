@@ -94,10 +94,10 @@ spec:
                               minLength: 1
                               type: string
                             attributeType:
-                              description: '`S`, `N` or `B`. Quote the N: YAML reads a bare N as false.'
+                              description: "`S`, `N` or `B`. Quote the N: YAML reads a bare N as false."
                               enum:
                               - S
-                              - 'N'
+                              - "N"
                               - B
                               type: string
                           required:
@@ -152,7 +152,7 @@ spec:
                                   type: object
                                   x-kubernetes-validations:
                                   - fieldPath: .maximum
-                                    message: 'maximum: must not be less than minimum'
+                                    message: "maximum: must not be less than minimum"
                                     rule: self.minimum <= self.maximum
                                 writes:
                                   description: Write capacity of the index.
@@ -180,7 +180,7 @@ spec:
                                   type: object
                                   x-kubernetes-validations:
                                   - fieldPath: .maximum
-                                    message: 'maximum: must not be less than minimum'
+                                    message: "maximum: must not be less than minimum"
                                     rule: self.minimum <= self.maximum
                               required:
                               - indexName
@@ -216,7 +216,7 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - fieldPath: .maximum
-                              message: 'maximum: must not be less than minimum'
+                              message: "maximum: must not be less than minimum"
                               rule: self.minimum <= self.maximum
                           writes:
                             description: Write capacity of the table.
@@ -244,11 +244,11 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - fieldPath: .maximum
-                              message: 'maximum: must not be less than minimum'
+                              message: "maximum: must not be less than minimum"
                               rule: self.minimum <= self.maximum
                         type: object
                       billingMode:
-                        description: '`PROVISIONED` (the default) or `PAY_PER_REQUEST`.'
+                        description: "`PROVISIONED` (the default) or `PAY_PER_REQUEST`."
                         enum:
                         - PROVISIONED
                         - PAY_PER_REQUEST
@@ -266,7 +266,7 @@ spec:
                             type: integer
                         type: object
                       contributorInsights:
-                        description: 'Contributor insights: `ENABLE` or `DISABLE`.'
+                        description: "Contributor insights: `ENABLE` or `DISABLE`."
                         enum:
                         - ENABLE
                         - DISABLE
@@ -298,7 +298,7 @@ spec:
                                     minLength: 1
                                     type: string
                                   keyType:
-                                    description: '`HASH` or `RANGE`.'
+                                    description: "`HASH` or `RANGE`."
                                     enum:
                                     - HASH
                                     - RANGE
@@ -332,7 +332,7 @@ spec:
                                   maxItems: 100
                                   type: array
                                 projectionType:
-                                  description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                                  description: "`ALL`, `KEYS_ONLY` or `INCLUDE`."
                                   enum:
                                   - ALL
                                   - KEYS_ONLY
@@ -390,7 +390,7 @@ spec:
                               minLength: 1
                               type: string
                             keyType:
-                              description: '`HASH` or `RANGE`.'
+                              description: "`HASH` or `RANGE`."
                               enum:
                               - HASH
                               - RANGE
@@ -433,7 +433,7 @@ spec:
                                     minLength: 1
                                     type: string
                                   keyType:
-                                    description: '`HASH` or `RANGE`.'
+                                    description: "`HASH` or `RANGE`."
                                     enum:
                                     - HASH
                                     - RANGE
@@ -455,7 +455,7 @@ spec:
                                   maxItems: 100
                                   type: array
                                 projectionType:
-                                  description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                                  description: "`ALL`, `KEYS_ONLY` or `INCLUDE`."
                                   enum:
                                   - ALL
                                   - KEYS_ONLY
@@ -525,12 +525,12 @@ spec:
                                     description: Name of the object.
                                     type: string
                                   namespace:
-                                    description: 'Namespace of the object. Absent: the same namespace.'
+                                    description: "Namespace of the object. Absent: the same namespace."
                                     type: string
                                 type: object
                             type: object
                           sseType:
-                            description: '`AES256` or `KMS`.'
+                            description: "`AES256` or `KMS`."
                             enum:
                             - AES256
                             - KMS
@@ -545,7 +545,7 @@ spec:
                               description: What the pods of one service account may do with a table.
                               properties:
                                 level:
-                                  description: '`read`: items, indexes and the stream. `write`: also put, update and delete items.'
+                                  description: "`read`: items, indexes and the stream. `write`: also put, update and delete items."
                                   enum:
                                   - read
                                   - write
@@ -585,7 +585,7 @@ spec:
                                 pattern: ^(s3|gs|az|file)://[^\s]+$
                                 type: string
                               restoreDateTime:
-                                description: 'The second to which the table returns. Absent: the latest one.'
+                                description: "The second to which the table returns. Absent: the latest one."
                                 format: date-time
                                 type: string
                               sourceTableName:
@@ -596,11 +596,11 @@ spec:
                                 type: string
                             type: object
                             x-kubernetes-validations:
-                            - message: 'restore: exactly one of backup, location and sourceTableName must be given'
-                              rule: '[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1'
+                            - message: "restore: exactly one of backup, location and sourceTableName must be given"
+                              rule: "[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1"
                             - fieldPath: .restoreDateTime
-                              message: 'restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table''s changes'
-                              rule: '!(has(self.backup) && has(self.restoreDateTime))'
+                              message: "restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table's changes"
+                              rule: "!(has(self.backup) && has(self.restoreDateTime))"
                           storageCluster:
                             description: |-
                               The `StorageCluster` that holds the table: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Cannot be changed.
@@ -629,7 +629,7 @@ spec:
                             type: string
                         type: object
                       tableClass:
-                        description: '`STANDARD` (the default) or `STANDARD_INFREQUENT_ACCESS`.'
+                        description: "`STANDARD` (the default) or `STANDARD_INFREQUENT_ACCESS`."
                         enum:
                         - STANDARD
                         - STANDARD_INFREQUENT_ACCESS
@@ -730,7 +730,7 @@ spec:
                               minimum: 1.0
                               type: integer
                             distanceFunction:
-                              description: '`COSINE`, `EUCLIDEAN` or `DOT_PRODUCT`.'
+                              description: "`COSINE`, `EUCLIDEAN` or `DOT_PRODUCT`."
                               enum:
                               - COSINE
                               - EUCLIDEAN
@@ -752,7 +752,7 @@ spec:
                                   maxItems: 100
                                   type: array
                                 projectionType:
-                                  description: '`ALL`, `KEYS_ONLY` or `INCLUDE`.'
+                                  description: "`ALL`, `KEYS_ONLY` or `INCLUDE`."
                                   enum:
                                   - ALL
                                   - KEYS_ONLY
@@ -770,7 +770,7 @@ spec:
                                     minLength: 1
                                     type: string
                                   searchSchemaElementType:
-                                    description: '`HASH`, which every search must name, or `INLINE_FILTER`.'
+                                    description: "`HASH`, which every search must name, or `INLINE_FILTER`."
                                     enum:
                                     - HASH
                                     - INLINE_FILTER
@@ -829,42 +829,42 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .tableName
-                      message: 'tableName: value is immutable once set'
+                      message: "tableName: value is immutable once set"
                       rule: self.tableName == oldSelf.tableName
                     - fieldPath: .stator
-                      message: 'stator.storageCluster: a table cannot move to another storage cluster'
-                      rule: '(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : ''default'') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : ''default'')'
+                      message: "stator.storageCluster: a table cannot move to another storage cluster"
+                      rule: "(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : 'default') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : 'default')"
                     - fieldPath: .attributeDefinitions
-                      message: 'attributeDefinitions: every attribute of keySchema must be defined'
+                      message: "attributeDefinitions: every attribute of keySchema must be defined"
                       rule: self.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName))
                     - fieldPath: .attributeDefinitions
-                      message: 'attributeDefinitions: every key attribute of globalSecondaryIndexes must be defined'
-                      rule: '!has(self.globalSecondaryIndexes) || self.globalSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))'
+                      message: "attributeDefinitions: every key attribute of globalSecondaryIndexes must be defined"
+                      rule: "!has(self.globalSecondaryIndexes) || self.globalSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))"
                     - fieldPath: .attributeDefinitions
-                      message: 'attributeDefinitions: every key attribute of localSecondaryIndexes must be defined'
-                      rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))'
+                      message: "attributeDefinitions: every key attribute of localSecondaryIndexes must be defined"
+                      rule: "!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.all(i, i.keySchema.all(k, self.attributeDefinitions.exists(d, d.attributeName == k.attributeName)))"
                     - fieldPath: .attributeDefinitions
-                      message: 'attributeDefinitions: only attributes that are part of the key schema of the table or of an index may be defined'
+                      message: "attributeDefinitions: only attributes that are part of the key schema of the table or of an index may be defined"
                       rule: self.attributeDefinitions.all(d, self.keySchema.exists(k, k.attributeName == d.attributeName) || (has(self.globalSecondaryIndexes) && self.globalSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))) || (has(self.vectorIndexes) && self.vectorIndexes.exists(i, has(i.searchSchema))) || (has(self.localSecondaryIndexes) && self.localSecondaryIndexes.exists(i, i.keySchema.exists(k, k.attributeName == d.attributeName))))
                     - fieldPath: .provisionedThroughput
-                      message: 'provisionedThroughput: required unless billingMode is PAY_PER_REQUEST (the default is PROVISIONED)'
+                      message: "provisionedThroughput: required unless billingMode is PAY_PER_REQUEST (the default is PROVISIONED)"
                       optionalOldSelf: true
                       rule: oldSelf.hasValue() || has(self.provisionedThroughput) || (has(self.billingMode) && self.billingMode == 'PAY_PER_REQUEST')
                     - fieldPath: .provisionedThroughput
-                      message: 'provisionedThroughput: must be absent when billingMode is PAY_PER_REQUEST'
-                      rule: '!(has(self.provisionedThroughput) && has(self.billingMode) && self.billingMode == ''PAY_PER_REQUEST'')'
+                      message: "provisionedThroughput: must be absent when billingMode is PAY_PER_REQUEST"
+                      rule: "!(has(self.provisionedThroughput) && has(self.billingMode) && self.billingMode == 'PAY_PER_REQUEST')"
                     - fieldPath: .onDemandThroughput
-                      message: 'onDemandThroughput: only with billingMode PAY_PER_REQUEST'
-                      rule: '!(has(self.onDemandThroughput) && has(self.billingMode) && self.billingMode == ''PROVISIONED'')'
+                      message: "onDemandThroughput: only with billingMode PAY_PER_REQUEST"
+                      rule: "!(has(self.onDemandThroughput) && has(self.billingMode) && self.billingMode == 'PROVISIONED')"
                     - fieldPath: .autoScaling
-                      message: 'autoScaling: must be absent when billingMode is PAY_PER_REQUEST'
-                      rule: '!(has(self.autoScaling) && has(self.billingMode) && self.billingMode == ''PAY_PER_REQUEST'')'
+                      message: "autoScaling: must be absent when billingMode is PAY_PER_REQUEST"
+                      rule: "!(has(self.autoScaling) && has(self.billingMode) && self.billingMode == 'PAY_PER_REQUEST')"
                     - fieldPath: .localSecondaryIndexes
-                      message: 'localSecondaryIndexes: the table needs a sort key (keyType RANGE)'
-                      rule: '!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2'
+                      message: "localSecondaryIndexes: the table needs a sort key (keyType RANGE)"
+                      rule: "!has(self.localSecondaryIndexes) || self.localSecondaryIndexes.size() == 0 || self.keySchema.size() == 2"
                     - fieldPath: .vectorIndexes
-                      message: 'vectorIndexes: only with billingMode PAY_PER_REQUEST'
-                      rule: '!has(self.vectorIndexes) || self.vectorIndexes.size() == 0 || !has(self.provisionedThroughput)'
+                      message: "vectorIndexes: only with billingMode PAY_PER_REQUEST"
+                      rule: "!has(self.vectorIndexes) || self.vectorIndexes.size() == 0 || !has(self.provisionedThroughput)"
                 type: object
             required:
             - globalTableName
@@ -914,10 +914,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -936,7 +936,7 @@ spec:
                 format: date-time
                 type: string
               globalTableStatus:
-                description: '`CREATING`, `ACTIVE`, `DELETING` or `UPDATING`.'
+                description: "`CREATING`, `ACTIVE`, `DELETING` or `UPDATING`."
                 type: string
               observedGeneration:
                 description: The generation of the spec that the operator has seen when it wrote this status.
@@ -987,7 +987,7 @@ spec:
                                 description: Name of the Region.
                                 type: string
                               state:
-                                description: '`Active`, `CatchingUp`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`.'
+                                description: "`Active`, `CatchingUp`, `Creating`, `Repairing`, `WaitingForPeer`, `Unreachable`, `Stopped` or `Unknown`."
                                 type: string
                             required:
                             - regionName

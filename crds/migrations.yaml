@@ -232,7 +232,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -298,7 +298,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -361,7 +361,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -427,7 +427,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -453,23 +453,23 @@ spec:
                       description: A taint that a pod tolerates.
                       properties:
                         effect:
-                          description: 'The effect of the taint. Absent: all effects.'
+                          description: "The effect of the taint. Absent: all effects."
                           enum:
                           - NoSchedule
                           - PreferNoSchedule
                           - NoExecute
                           type: string
                         key:
-                          description: 'The key of the taint. Absent: all keys.'
+                          description: "The key of the taint. Absent: all keys."
                           type: string
                         operator:
-                          description: 'How the taint''s value is compared. Absent: `Equal`.'
+                          description: "How the taint's value is compared. Absent: `Equal`."
                           enum:
                           - Equal
                           - Exists
                           type: string
                         tolerationSeconds:
-                          description: 'For how long a pod stays after a `NoExecute` taint. Absent: no limit.'
+                          description: "For how long a pod stays after a `NoExecute` taint. Absent: no limit."
                           format: int64
                           type: integer
                         value:
@@ -506,18 +506,18 @@ spec:
                     pattern: ^[a-z0-9-]+$
                     type: string
                   streamsEndpoint:
-                    description: 'For a source: URL of the Streams API, if it is neither Amazon''s nor at `endpoint`.'
+                    description: "For a source: URL of the Streams API, if it is neither Amazon's nor at `endpoint`."
                     maxLength: 300
                     pattern: ^https?://[a-zA-Z0-9.:\[\]-]+/?$
                     type: string
                   tableName:
-                    description: 'Name of the table there. Cannot be changed. Absent: `spec.tableName`.'
+                    description: "Name of the table there. Cannot be changed. Absent: `spec.tableName`."
                     maxLength: 255
                     minLength: 3
                     pattern: ^[a-zA-Z0-9_.-]+$
                     type: string
                   tlsSecretName:
-                    description: 'A Secret with `ca.crt`. Absent: the public CAs.'
+                    description: "A Secret with `ca.crt`. Absent: the public CAs."
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
@@ -527,7 +527,7 @@ spec:
                 - region
                 type: object
                 x-kubernetes-validations:
-                - message: 'tableName: cannot be changed'
+                - message: "tableName: cannot be changed"
                   rule: has(self.tableName) == has(oldSelf.tableName) && (!has(self.tableName) || self.tableName == oldSelf.tableName)
               storageCluster:
                 default: default
@@ -570,18 +570,18 @@ spec:
                     pattern: ^[a-z0-9-]+$
                     type: string
                   streamsEndpoint:
-                    description: 'For a source: URL of the Streams API, if it is neither Amazon''s nor at `endpoint`.'
+                    description: "For a source: URL of the Streams API, if it is neither Amazon's nor at `endpoint`."
                     maxLength: 300
                     pattern: ^https?://[a-zA-Z0-9.:\[\]-]+/?$
                     type: string
                   tableName:
-                    description: 'Name of the table there. Cannot be changed. Absent: `spec.tableName`.'
+                    description: "Name of the table there. Cannot be changed. Absent: `spec.tableName`."
                     maxLength: 255
                     minLength: 3
                     pattern: ^[a-zA-Z0-9_.-]+$
                     type: string
                   tlsSecretName:
-                    description: 'A Secret with `ca.crt`. Absent: the public CAs.'
+                    description: "A Secret with `ca.crt`. Absent: the public CAs."
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
@@ -591,7 +591,7 @@ spec:
                 - region
                 type: object
                 x-kubernetes-validations:
-                - message: 'tableName: cannot be changed'
+                - message: "tableName: cannot be changed"
                   rule: has(self.tableName) == has(oldSelf.tableName) && (!has(self.tableName) || self.tableName == oldSelf.tableName)
             required:
             - tableName
@@ -602,10 +602,10 @@ spec:
             - message: the direction of a migration cannot be changed
               rule: has(self.source) == has(oldSelf.source)
             - fieldPath: .target
-              message: 'streamsEndpoint: only a source has one'
-              rule: '!has(self.target) || !has(self.target.streamsEndpoint)'
+              message: "streamsEndpoint: only a source has one"
+              rule: "!has(self.target) || !has(self.target.streamsEndpoint)"
             - fieldPath: .tableName
-              message: 'tableName: this table holds the state of triggers and migrations'
+              message: "tableName: this table holds the state of triggers and migrations"
               rule: self.tableName != 'stator-consumers'
           status:
             default:
@@ -617,7 +617,7 @@ spec:
                 format: int64
                 type: integer
               comparison:
-                description: 'The comparison after the writers'' stop: `Incremental` or `Full`. Before the stop, the one that would run.'
+                description: "The comparison after the writers' stop: `Incremental` or `Full`. Before the stop, the one that would run."
                 type: string
               conditions:
                 description: The state of the object. `Ready` is true once the phase is `Done`.
@@ -639,10 +639,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -697,7 +697,7 @@ spec:
         title: Migration
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 50 characters, so that the name of the worker fits'
+        - message: "metadata.name: at most 50 characters, so that the name of the worker fits"
           rule: self.metadata.name.size() <= 50
     served: true
     storage: true

@@ -39,7 +39,7 @@ spec:
             description: Serves tables as REST routes.
             properties:
               allowedOrigins:
-                description: 'The origins of the web pages that may call the routes, or `*`. Absent: none.'
+                description: "The origins of the web pages that may call the routes, or `*`. Absent: none."
                 items:
                   pattern: ^(\*|[a-z-]+://[-a-z0-9_.:\[\]]+)$
                   type: string
@@ -63,7 +63,7 @@ spec:
                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                 type: string
               roleArn:
-                description: 'In place of `role`: an IAM role that no object declares.'
+                description: "In place of `role`: an IAM role that no object declares."
                 maxLength: 2048
                 pattern: ^arn:[a-z-]+:iam::[0-9]{12}:role/.+$
                 type: string
@@ -73,7 +73,7 @@ spec:
                   description: The path of one table or index.
                   properties:
                     attributes:
-                      description: 'The only attributes beside the key that the route shows and changes. Absent: all.'
+                      description: "The only attributes beside the key that the route shows and changes. Absent: all. Without a value, the gateway is refused."
                       items:
                         maxLength: 255
                         minLength: 1
@@ -111,7 +111,7 @@ spec:
                       additionalProperties:
                         enum:
                         - S
-                        - 'N'
+                        - "N"
                         - B
                         - SS
                         - NS
@@ -129,7 +129,7 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - message: an index has only the method GET
-                    rule: '!has(self.index) || self.methods == [''GET'']'
+                    rule: "!has(self.index) || self.methods == ['GET']"
                 maxItems: 100
                 minItems: 1
                 type: array
@@ -291,7 +291,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -357,7 +357,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -420,7 +420,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -486,7 +486,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -512,23 +512,23 @@ spec:
                       description: A taint that a pod tolerates.
                       properties:
                         effect:
-                          description: 'The effect of the taint. Absent: all effects.'
+                          description: "The effect of the taint. Absent: all effects."
                           enum:
                           - NoSchedule
                           - PreferNoSchedule
                           - NoExecute
                           type: string
                         key:
-                          description: 'The key of the taint. Absent: all keys.'
+                          description: "The key of the taint. Absent: all keys."
                           type: string
                         operator:
-                          description: 'How the taint''s value is compared. Absent: `Equal`.'
+                          description: "How the taint's value is compared. Absent: `Equal`."
                           enum:
                           - Equal
                           - Exists
                           type: string
                         tolerationSeconds:
-                          description: 'For how long a pod stays after a `NoExecute` taint. Absent: no limit.'
+                          description: "For how long a pod stays after a `NoExecute` taint. Absent: no limit."
                           format: int64
                           type: integer
                         value:
@@ -568,10 +568,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -598,7 +598,7 @@ spec:
         title: RestGateway
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 50 letters, digits and hyphens, the first a letter, so that it can name a Service'
+        - message: "metadata.name: at most 50 letters, digits and hyphens, the first a letter, so that it can name a Service"
           rule: self.metadata.name.matches('^[a-z][-a-z0-9]{0,49}$')
     served: true
     storage: true

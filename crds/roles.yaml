@@ -48,13 +48,13 @@ spec:
                 description: JSON documents by name.
                 type: object
               maxSessionDuration:
-                description: 'The longest session, in seconds. Absent: 3600.'
+                description: "The longest session, in seconds. Absent: 3600."
                 format: int32
                 maximum: 43200.0
                 minimum: 3600.0
                 type: integer
               name:
-                description: 'Name in IAM. Absent: the name of this object.'
+                description: "Name in IAM. Absent: the name of this object."
                 maxLength: 64
                 minLength: 1
                 pattern: ^[a-zA-Z0-9_+=,.@-]+$
@@ -68,7 +68,7 @@ spec:
                   type: string
                 type: array
               policyRefs:
-                description: '`Policy` objects of this namespace and storage cluster.'
+                description: "`Policy` objects of this namespace and storage cluster."
                 items:
                   properties:
                     from:
@@ -97,7 +97,7 @@ spec:
                     minItems: 1
                     type: array
                   storageCluster:
-                    description: 'The `StorageCluster` of this namespace. Absent: `default`.'
+                    description: "The `StorageCluster` of this namespace. Absent: `default`."
                     maxLength: 40
                     minLength: 1
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -113,7 +113,7 @@ spec:
             description: Observed state in IAM.
             properties:
               accessKeyID:
-                description: 'For an `AccessKey`: the key that its Secret last held.'
+                description: "For an `AccessKey`: the key that its Secret last held."
                 type: string
               ackResourceMetadata:
                 description: ARN, account and Region.
@@ -154,10 +154,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:

@@ -48,7 +48,7 @@ spec:
             description: Delivers the changes of a table to a target.
             properties:
               batchSize:
-                description: 'The most records in a batch. Absent: 100, and 10000 for `files`.'
+                description: "The most records in a batch. Absent: 100, and 10000 for `files`."
                 format: int32
                 maximum: 10000.0
                 minimum: 1.0
@@ -103,7 +103,7 @@ spec:
                                   minLength: 1
                                   type: string
                                 type:
-                                  description: '`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`.'
+                                  description: "`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`."
                                   pattern: ^(string|integer|decimal:([12]?[0-9]|3[0-7])|double|boolean|binary|json)$
                                   type: string
                               required:
@@ -126,7 +126,7 @@ spec:
                             pattern: ^https?://[^\s]+$
                             type: string
                           format:
-                            description: '`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`.'
+                            description: "`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`."
                             enum:
                             - JSON
                             - PARQUET
@@ -137,7 +137,7 @@ spec:
                             minLength: 1
                             type: string
                           retireAfterSeconds:
-                            description: 'Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted.'
+                            description: "Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted."
                             format: int32
                             minimum: 0.0
                             type: integer
@@ -147,7 +147,7 @@ spec:
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           url:
-                            description: '`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.'
+                            description: "`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`."
                             maxLength: 1024
                             pattern: ^(s3|gs|az)://[^/?#\s]+(/[^?#\s]*)?$
                             type: string
@@ -155,6 +155,47 @@ spec:
                         - credentialsSecretName
                         - url
                         type: object
+                      firehose:
+                        description: Puts the same records into a Firehose stream.
+                        properties:
+                          approximateCreationDateTimePrecision:
+                            description: "The unit of the records' times. Absent: `MILLISECOND`."
+                            enum:
+                            - MILLISECOND
+                            - MICROSECOND
+                            type: string
+                          credentialsSecretName:
+                            description: A Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: URL of the service, if it is not Amazon's own.
+                            maxLength: 1024
+                            pattern: ^https?://[^\s]+$
+                            type: string
+                          region:
+                            description: "Region of the stream. Absent: that of its ARN."
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          stream:
+                            description: Name or ARN of the stream.
+                            maxLength: 512
+                            pattern: ^(arn:[a-z-]+:(kinesis|firehose):[-a-z0-9]+:[0-9]+:[a-z]+/)?[a-zA-Z0-9_.-]+$
+                            type: string
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - credentialsSecretName
+                        - stream
+                        type: object
+                        x-kubernetes-validations:
+                        - message: region must be given, unless stream is an ARN
+                          rule: has(self.region) || self.stream.startsWith('arn:')
                       http:
                         description: Posts each batch as Lambda's event.
                         properties:
@@ -216,15 +257,56 @@ spec:
                         - brokers
                         - topic
                         type: object
+                      kinesis:
+                        description: Puts the records of DynamoDB's Kinesis destinations into a Kinesis data stream.
+                        properties:
+                          approximateCreationDateTimePrecision:
+                            description: "The unit of the records' times. Absent: `MILLISECOND`."
+                            enum:
+                            - MILLISECOND
+                            - MICROSECOND
+                            type: string
+                          credentialsSecretName:
+                            description: A Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                          endpoint:
+                            description: URL of the service, if it is not Amazon's own.
+                            maxLength: 1024
+                            pattern: ^https?://[^\s]+$
+                            type: string
+                          region:
+                            description: "Region of the stream. Absent: that of its ARN."
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          stream:
+                            description: Name or ARN of the stream.
+                            maxLength: 512
+                            pattern: ^(arn:[a-z-]+:(kinesis|firehose):[-a-z0-9]+:[0-9]+:[a-z]+/)?[a-zA-Z0-9_.-]+$
+                            type: string
+                          tlsSecretName:
+                            description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - credentialsSecretName
+                        - stream
+                        type: object
+                        x-kubernetes-validations:
+                        - message: region must be given, unless stream is an ARN
+                          rule: has(self.region) || self.stream.startsWith('arn:')
                     type: object
                     x-kubernetes-validations:
-                    - message: exactly one of http, cloudEvents, kafka and files must be given
-                      rule: '[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.files)].filter(f, f).size() == 1'
+                    - message: exactly one of http, cloudEvents, kafka, kinesis, firehose and files must be given
+                      rule: "[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.kinesis), has(self.firehose), has(self.files)].filter(f, f).size() == 1"
                 required:
                 - onFailure
                 type: object
               filterCriteria:
-                description: 'Which records the target gets. Absent: all.'
+                description: "Which records the target gets. Absent: all. Without a value, the trigger is refused."
                 properties:
                   filters:
                     description: A record must match one of these.
@@ -252,25 +334,25 @@ spec:
                 maxItems: 1
                 type: array
               maximumBatchingWindowInSeconds:
-                description: 'How long a batch may wait for more records. Absent: 0, and 60 for `files`.'
+                description: "How long a batch may wait for more records. Absent: 0, and 60 for `files`."
                 format: int32
                 maximum: 300.0
                 minimum: 0.0
                 type: integer
               maximumRecordAgeInSeconds:
-                description: 'The age at which a record is given up. Absent or -1: no limit.'
+                description: "The age at which a record is given up. Absent or -1: no limit."
                 format: int32
                 maximum: 604800.0
                 minimum: -1.0
                 type: integer
               maximumRetryAttempts:
-                description: 'Retries before a batch is given up. Absent or -1: no limit.'
+                description: "Retries before a batch is given up. Absent or -1: no limit."
                 format: int32
                 maximum: 10000.0
                 minimum: -1.0
                 type: integer
               parallelizationFactor:
-                description: 'Concurrent batches for each shard. The changes of one item stay in order. Absent: 1.'
+                description: "Concurrent batches for each shard. The changes of one item stay in order. Absent: 1."
                 format: int32
                 maximum: 10.0
                 minimum: 1.0
@@ -444,7 +526,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -510,7 +592,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -573,7 +655,7 @@ spec:
                                           type: object
                                       type: object
                                     namespaces:
-                                      description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                      description: "The namespaces of the other pods. Absent: the namespace of this object."
                                       items:
                                         type: string
                                       type: array
@@ -639,7 +721,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -665,23 +747,23 @@ spec:
                       description: A taint that a pod tolerates.
                       properties:
                         effect:
-                          description: 'The effect of the taint. Absent: all effects.'
+                          description: "The effect of the taint. Absent: all effects."
                           enum:
                           - NoSchedule
                           - PreferNoSchedule
                           - NoExecute
                           type: string
                         key:
-                          description: 'The key of the taint. Absent: all keys.'
+                          description: "The key of the taint. Absent: all keys."
                           type: string
                         operator:
-                          description: 'How the taint''s value is compared. Absent: `Equal`.'
+                          description: "How the taint's value is compared. Absent: `Equal`."
                           enum:
                           - Equal
                           - Exists
                           type: string
                         tolerationSeconds:
-                          description: 'For how long a pod stays after a `NoExecute` taint. Absent: no limit.'
+                          description: "For how long a pod stays after a `NoExecute` taint. Absent: no limit."
                           format: int64
                           type: integer
                         value:
@@ -692,7 +774,7 @@ spec:
                 type: object
               startingPosition:
                 default: LATEST
-                description: 'Where a new trigger begins: `LATEST`, `TRIM_HORIZON` or `AT_TIMESTAMP`. Later, use `replayFrom`.'
+                description: "Where a new trigger begins: `LATEST`, `TRIM_HORIZON` or `AT_TIMESTAMP`. Later, use `replayFrom`."
                 enum:
                 - LATEST
                 - TRIM_HORIZON
@@ -755,7 +837,7 @@ spec:
                               minLength: 1
                               type: string
                             type:
-                              description: '`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`.'
+                              description: "`string`, `integer`, `decimal:SCALE`, `double`, `boolean`, `binary` or `json`."
                               pattern: ^(string|integer|decimal:([12]?[0-9]|3[0-7])|double|boolean|binary|json)$
                               type: string
                           required:
@@ -778,7 +860,7 @@ spec:
                         pattern: ^https?://[^\s]+$
                         type: string
                       format:
-                        description: '`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`.'
+                        description: "`JSON` (the default) writes the changes. `PARQUET` writes a copy of the table and its changes, and is only for `target`."
                         enum:
                         - JSON
                         - PARQUET
@@ -789,7 +871,7 @@ spec:
                         minLength: 1
                         type: string
                       retireAfterSeconds:
-                        description: 'Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted.'
+                        description: "Renews a Parquet copy as it ages, and deletes the previous one, with its history, this long afterwards. Absent: no file is deleted."
                         format: int32
                         minimum: 0.0
                         type: integer
@@ -799,7 +881,7 @@ spec:
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       url:
-                        description: '`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.'
+                        description: "`s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`."
                         maxLength: 1024
                         pattern: ^(s3|gs|az)://[^/?#\s]+(/[^?#\s]*)?$
                         type: string
@@ -807,6 +889,47 @@ spec:
                     - credentialsSecretName
                     - url
                     type: object
+                  firehose:
+                    description: Puts the same records into a Firehose stream.
+                    properties:
+                      approximateCreationDateTimePrecision:
+                        description: "The unit of the records' times. Absent: `MILLISECOND`."
+                        enum:
+                        - MILLISECOND
+                        - MICROSECOND
+                        type: string
+                      credentialsSecretName:
+                        description: A Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      endpoint:
+                        description: URL of the service, if it is not Amazon's own.
+                        maxLength: 1024
+                        pattern: ^https?://[^\s]+$
+                        type: string
+                      region:
+                        description: "Region of the stream. Absent: that of its ARN."
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      stream:
+                        description: Name or ARN of the stream.
+                        maxLength: 512
+                        pattern: ^(arn:[a-z-]+:(kinesis|firehose):[-a-z0-9]+:[0-9]+:[a-z]+/)?[a-zA-Z0-9_.-]+$
+                        type: string
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - credentialsSecretName
+                    - stream
+                    type: object
+                    x-kubernetes-validations:
+                    - message: region must be given, unless stream is an ARN
+                      rule: has(self.region) || self.stream.startsWith('arn:')
                   http:
                     description: Posts each batch as Lambda's event.
                     properties:
@@ -868,12 +991,53 @@ spec:
                     - brokers
                     - topic
                     type: object
+                  kinesis:
+                    description: Puts the records of DynamoDB's Kinesis destinations into a Kinesis data stream.
+                    properties:
+                      approximateCreationDateTimePrecision:
+                        description: "The unit of the records' times. Absent: `MILLISECOND`."
+                        enum:
+                        - MILLISECOND
+                        - MICROSECOND
+                        type: string
+                      credentialsSecretName:
+                        description: A Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      endpoint:
+                        description: URL of the service, if it is not Amazon's own.
+                        maxLength: 1024
+                        pattern: ^https?://[^\s]+$
+                        type: string
+                      region:
+                        description: "Region of the stream. Absent: that of its ARN."
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      stream:
+                        description: Name or ARN of the stream.
+                        maxLength: 512
+                        pattern: ^(arn:[a-z-]+:(kinesis|firehose):[-a-z0-9]+:[0-9]+:[a-z]+/)?[a-zA-Z0-9_.-]+$
+                        type: string
+                      tlsSecretName:
+                        description: A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - credentialsSecretName
+                    - stream
+                    type: object
+                    x-kubernetes-validations:
+                    - message: region must be given, unless stream is an ARN
+                      rule: has(self.region) || self.stream.startsWith('arn:')
                 type: object
                 x-kubernetes-validations:
-                - message: exactly one of http, cloudEvents, kafka and files must be given
-                  rule: '[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.files)].filter(f, f).size() == 1'
+                - message: exactly one of http, cloudEvents, kafka, kinesis, firehose and files must be given
+                  rule: "[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.kinesis), has(self.firehose), has(self.files)].filter(f, f).size() == 1"
               tumblingWindowInSeconds:
-                description: 'The length of the windows over which the handler keeps a state. Absent: none.'
+                description: "The length of the windows over which the handler keeps a state. Absent: none."
                 format: int32
                 maximum: 900.0
                 minimum: 0.0
@@ -891,17 +1055,17 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .startingPositionTimestamp
-              message: 'startingPositionTimestamp: is needed for startingPosition AT_TIMESTAMP, and only for that'
+              message: "startingPositionTimestamp: is needed for startingPosition AT_TIMESTAMP, and only for that"
               rule: (self.startingPosition == 'AT_TIMESTAMP') == has(self.startingPositionTimestamp)
             - fieldPath: .maximumRecordAgeInSeconds
-              message: 'maximumRecordAgeInSeconds: must be -1, or 60 to 604800'
-              rule: '!has(self.maximumRecordAgeInSeconds) || self.maximumRecordAgeInSeconds == -1 || self.maximumRecordAgeInSeconds >= 60'
+              message: "maximumRecordAgeInSeconds: must be -1, or 60 to 604800"
+              rule: "!has(self.maximumRecordAgeInSeconds) || self.maximumRecordAgeInSeconds == -1 || self.maximumRecordAgeInSeconds >= 60"
             - fieldPath: .tumblingWindowInSeconds
-              message: 'tumblingWindowInSeconds: needs target.http and a parallelizationFactor of 1'
-              rule: '!has(self.tumblingWindowInSeconds) || self.tumblingWindowInSeconds == 0 || (has(self.target.http) && (!has(self.parallelizationFactor) || self.parallelizationFactor == 1))'
+              message: "tumblingWindowInSeconds: needs target.http and a parallelizationFactor of 1"
+              rule: "!has(self.tumblingWindowInSeconds) || self.tumblingWindowInSeconds == 0 || (has(self.target.http) && (!has(self.parallelizationFactor) || self.parallelizationFactor == 1))"
             - fieldPath: .functionResponseTypes
-              message: 'functionResponseTypes: needs target.http'
-              rule: '!has(self.functionResponseTypes) || self.functionResponseTypes.size() == 0 || has(self.target.http)'
+              message: "functionResponseTypes: needs target.http"
+              rule: "!has(self.functionResponseTypes) || self.functionResponseTypes.size() == 0 || has(self.target.http)"
           status:
             default:
               observedGeneration: -1
@@ -971,10 +1135,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -992,7 +1156,7 @@ spec:
                 additionalProperties:
                   format: int64
                   type: integer
-                description: 'Records so far: `delivered`, `filtered` and `givenUp`. Those of the last that no failure destination got are also `discarded`.'
+                description: "Records so far: `delivered`, `filtered` and `givenUp`. Those of the last that no failure destination got are also `discarded`."
                 type: object
               discarded:
                 description: Records that were given up without a failure destination, until `stator trigger acknowledge`.
@@ -1050,7 +1214,7 @@ spec:
                 format: int64
                 type: integer
               state:
-                description: '`Running`, `Paused`, or `Unknown` if no worker has reported within a minute.'
+                description: "`Running`, `Paused`, or `Unknown` if no worker has reported within a minute."
                 type: string
               storageCluster:
                 description: The `StorageCluster` that holds the checkpoints.
@@ -1061,7 +1225,7 @@ spec:
         title: Trigger
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 50 characters, so that the names of the workers fit'
+        - message: "metadata.name: at most 50 characters, so that the names of the workers fit"
           rule: self.metadata.name.size() <= 50
     served: true
     storage: true

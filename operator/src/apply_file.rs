@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use serde::Deserialize as _;
 use serde_json::Value;
 use stator_kit::text::{Syntax, likely_cause};
 use thiserror::Error;
@@ -85,10 +84,9 @@ pub async fn apply(
 ) -> Result<(), ApplyError> {
     let mut tables = Vec::new();
     let mut objects = 0;
-    for (index, document) in serde_yaml_ng::Deserializer::from_str(text).enumerate() {
+    for (index, document) in stator_yaml::documents(text).into_iter().enumerate() {
         let refuse = |message: String| ApplyError::Manifest { document: index + 1, message };
-        let value =
-            Value::deserialize(document).map_err(|error| refuse(explained(text, &error)))?;
+        let value = document.map_err(|error| refuse(explained(text, &error)))?;
         for object in members(value) {
             objects += 1;
             tables.extend(read(object, say).map_err(refuse)?);
@@ -108,7 +106,7 @@ pub async fn apply(
 }
 
 /// The parser's message, after the likely cause if there is one.
-fn explained(text: &str, error: &serde_yaml_ng::Error) -> String {
+fn explained(text: &str, error: &stator_yaml::Error) -> String {
     match likely_cause(text, Syntax::Yaml) {
         Some(cause) => format!("{cause} ({error})"),
         None => error.to_string(),

@@ -4,6 +4,7 @@ pub mod access;
 pub mod backup;
 pub mod backup_copies;
 pub mod backup_store;
+pub mod blank;
 pub mod condition;
 pub mod dax_cluster;
 pub mod global_table;
@@ -54,7 +55,7 @@ const NEVER_PRUNE: [(&str, &str); 2] = [
 /// # Errors
 ///
 /// When a definition cannot be written as YAML, which is a defect in the types.
-pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml_ng::Error> {
+pub fn manifests() -> Result<Vec<(String, String)>, stator_yaml::Error> {
     definitions()
         .into_iter()
         .map(|mut definition| {
@@ -75,27 +76,10 @@ pub fn manifests() -> Result<Vec<(String, String)>, serde_yaml_ng::Error> {
                     schema.remove("required");
                 }
             }
-            let text = quote_words_of_yaml_1_1(&serde_yaml_ng::to_string(&value)?);
+            let text = stator_yaml::to_string(&value)?;
             Ok((name, format!("{HEADER}{text}")))
         })
         .collect()
-}
-
-/// Quotes words that are strings in YAML 1.2, which serde writes, and booleans in YAML 1.1, which kubectl and Helm read. They would
-/// read the enum `[S, N, B]` as `["S", false, "B"]`.
-fn quote_words_of_yaml_1_1(text: &str) -> String {
-    let words = [
-        "y", "Y", "yes", "Yes", "YES", "n", "N", "no", "No", "NO", "on", "On", "ON", "off", "Off",
-        "OFF",
-    ];
-    let quoted = text.lines().map(|line| {
-        let value_at = line.rfind("- ").max(line.rfind(": ")).map_or(0, |at| at + 2);
-        match line.split_at_checked(value_at) {
-            Some((before, word)) if words.contains(&word) => format!("{before}'{word}'\n"),
-            _ => format!("{line}\n"),
-        }
-    });
-    quoted.collect()
 }
 
 fn definitions() -> Vec<CustomResourceDefinition> {
@@ -116,12 +100,16 @@ fn definitions() -> Vec<CustomResourceDefinition> {
 }
 
 /// Removes `nullable`, which schemars writes. Without it Kubernetes drops a null, so that CEL's `has` is false for it.
+/// Only the fields of [`blank`] get it back.
 fn tidy(value: Value) -> Value {
     match value {
         Value::Object(object) => object
             .into_iter()
             .filter(|(key, value)| !(key == "nullable" && value.is_boolean()))
-            .map(|(key, value)| (key, tidy(value)))
+            .map(|(key, value)| match key.as_str() {
+                blank::KEEPS_NULL => ("nullable".to_owned(), value),
+                _ => (key, tidy(value)),
+            })
             .collect(),
         Value::Array(array) => array.into_iter().map(tidy).collect(),
         other => other,
@@ -154,12 +142,13 @@ mod tests {
         check_committed("../charts/stator/files/crds");
     }
 
-    /// A structural schema has no `$ref`, and `nullable` would make CEL's `has` true for null.
+    /// A structural schema has no `$ref`, and only the fields that hide data keep a null.
     #[test]
     fn schemas_are_structural() {
         for (name, text) in manifests().unwrap() {
             assert!(!text.contains("$ref"), "{name}");
-            assert!(!text.contains("nullable"), "{name}");
+            let hides_data = ["restgateways.yaml", "triggers.yaml"].contains(&name.as_str());
+            assert_eq!(text.matches("nullable").count(), usize::from(hides_data), "{name}");
             assert!(!text.contains("anyOf"), "{name}");
         }
     }
@@ -167,7 +156,7 @@ mod tests {
     #[test]
     fn a_new_object_has_a_status_that_is_not_current() {
         for (name, text) in manifests().unwrap() {
-            let definition: Value = serde_yaml_ng::from_str(&text).unwrap();
+            let definition: Value = stator_yaml::from_str(&text).unwrap();
             let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
             let status = &schema["properties"]["status"];
             assert_eq!(status["default"], json!({"observedGeneration": -1}), "{name}");
@@ -180,7 +169,7 @@ mod tests {
     fn the_attribute_type_of_numbers_is_a_string_to_yaml_1_1() {
         let tables =
             manifests().unwrap().into_iter().find(|(name, _)| name == "tables.yaml").unwrap().1;
-        assert!(tables.contains("- 'N'\n"));
+        assert!(tables.contains("- \"N\"\n"));
         assert!(!tables.contains("- N\n"));
     }
 

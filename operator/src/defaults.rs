@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn the_empty_file_is_all_defaults() {
-        assert_eq!(serde_yaml_ng::from_str::<Defaults>("{}").unwrap(), Defaults::default());
+        assert_eq!(stator_yaml::from_str::<Defaults>("{}").unwrap(), Defaults::default());
     }
 
     #[test]
@@ -174,6 +174,6 @@ mod tests {
 
     #[test]
     fn an_unknown_member_is_refused() {
-        assert!(serde_yaml_ng::from_str::<Defaults>("storageNodeImages: x").is_err());
+        assert!(stator_yaml::from_str::<Defaults>("storageNodeImages: x").is_err());
     }
 }

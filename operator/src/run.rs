@@ -263,7 +263,7 @@ fn read_defaults(path: &Path) -> anyhow::Result<Defaults> {
     let shown = path.display();
     let text = text::read(path, DEFAULTS_BYTES_MAX)
         .map_err(|problem| anyhow::anyhow!("{shown} {problem}"))?;
-    serde_yaml_ng::from_str(&text).with_context(|| match likely_cause(&text, Syntax::Yaml) {
+    stator_yaml::from_str(&text).with_context(|| match likely_cause(&text, Syntax::Yaml) {
         Some(cause) => format!("{shown} is not usable: {cause}"),
         None => format!("{shown} is not usable"),
     })

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use stator_kit::text::{self, Syntax};
 use stator_model::table::is_table_name;
 
@@ -32,7 +33,14 @@ pub(crate) struct Route {
     #[serde(default)]
     pub(crate) types: BTreeMap<String, AttributeType>,
     /// The only attributes beside the key that the route reads and writes. `None` for all.
+    #[serde(default, deserialize_with = "listed_attributes")]
     pub(crate) attributes: Option<Vec<String>>,
+}
+
+/// Refuses null, which YAML gives for a list whose last entry is commented out. Taking it for absent would show all attributes.
+fn listed_attributes<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    const BLANK: &str = "attributes has no value: write [] to show only the key, or remove it to show all attributes";
+    Option::deserialize(from)?.map(Some).ok_or_else(|| D::Error::custom(BLANK))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -66,7 +74,7 @@ impl Config {
     /// The text has a mistake, which the message names.
     pub fn parse(text: &str) -> Result<Self> {
         let config: Self =
-            serde_yaml_ng::from_str(text).map_err(|error| {
+            stator_yaml::from_str(text).map_err(|error| {
                 match text::likely_cause(text, Syntax::Yaml) {
                     Some(cause) => anyhow!("{error}; {cause}"),
                     None => error.into(),
@@ -247,6 +255,8 @@ mod tests {
             ("/ab", "/v1.0/..", "path must be"),
             ("types:", "attributes: [a, a], types:", "different names"),
             ("types: {", "attributes: [a], types: {b: S, ", "does not list"),
+            ("types:", "attributes: , types:", "attributes has no value"),
+            ("types:", "attributes: null, types:", "attributes has no value"),
             ("types", "typs", "unknown field `typs`"),
         ] {
             let error = format!("{:#}", Config::parse(&GOOD.replace(right, wrong)).unwrap_err());

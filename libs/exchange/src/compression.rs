@@ -1,11 +1,8 @@
 //! Compressed files: gzip and zstd, of one part or several.
 
-use std::error::Error;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
-use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use crate::fault::{Fault, FileError};
 
@@ -82,7 +79,7 @@ pub(crate) fn unpacked<'s>(
     Ok(match found {
         Compression::None => Box::new(source),
         Compression::Gzip => Box::new(Gzip(MultiGzDecoder::new(buffered(source)))),
-        Compression::Zstd => Box::new(Zstd::new(source)),
+        Compression::Zstd => Box::new(Zstd(zstd::Decoder::with_buffer(buffered(Source(source)))?)),
     })
 }
 
@@ -129,72 +126,29 @@ impl<R: BufRead> Read for Gzip<R> {
     }
 }
 
-/// Frames of Zstandard one after another; the decoder itself knows a single one.
-struct Zstd<R> {
-    source: BufReader<R>,
-    frame: FrameDecoder,
-    is_inside: bool,
-}
-
-impl<R: Read> Zstd<R> {
-    fn new(source: R) -> Zstd<R> {
-        Zstd { source: buffered(source), frame: FrameDecoder::new(), is_inside: false }
-    }
-
-    /// Begins the next frame. `false` at the end of the file.
-    fn begin(&mut self) -> io::Result<bool> {
-        while !self.is_inside {
-            if self.source.fill_buf()?.is_empty() {
-                return Ok(false);
-            }
-            match self.frame.init(&mut self.source) {
-                Ok(()) => self.is_inside = true,
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
-                    length,
-                    ..
-                })) => {
-                    let mut skipped = self.source.by_ref().take(u64::from(length));
-                    io::copy(&mut skipped, &mut io::sink())?;
-                }
-                Err(error) => return Err(zstd_error(error)),
-            }
-        }
-        Ok(true)
-    }
-}
+struct Zstd<R>(zstd::Decoder<'static, BufReader<Source<R>>>);
 
 impl<R: Read> Read for Zstd<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        while self.begin()? {
-            while self.frame.can_collect() == 0 && !self.frame.is_finished() {
-                let step = BlockDecodingStrategy::UptoBlocks(1);
-                self.frame.decode_blocks(&mut self.source, step).map_err(zstd_error)?;
-            }
-            let count = self.frame.read(into)?;
-            if count > 0 || into.is_empty() {
-                return Ok(count);
-            }
-            self.is_inside = false;
-            let told = self.frame.get_checksum_from_data();
-            if told.is_some() && told != self.frame.get_calculated_checksum() {
-                let error = io::Error::new(io::ErrorKind::InvalidData, "wrong checksum");
-                return Err(damaged("zstd", error));
-            }
-        }
-        Ok(0)
+        self.0.read(into).map_err(|error| match error.downcast::<SourceError>() {
+            Ok(SourceError(error)) => error,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => damaged("zstd", error),
+            Err(error) => damaged("zstd", io::Error::new(io::ErrorKind::InvalidData, error)),
+        })
     }
 }
 
-/// The error of the source that the decoder met, or else the decoder's own.
-fn zstd_error(error: FrameDecoderError) -> io::Error {
-    let mut cause: Option<&(dyn Error + 'static)> = Some(&error);
-    while let Some(inner) = cause {
-        if let Some(source) = inner.downcast_ref::<io::Error>() {
-            return damaged("zstd", io::Error::new(source.kind(), source.to_string()));
-        }
-        cause = inner.source();
+/// Marks the errors of a source, because the Zstandard decoder gives its own errors no distinct kind.
+struct Source<R>(R);
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct SourceError(io::Error);
+
+impl<R: Read> Read for Source<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).map_err(|error| io::Error::new(error.kind(), SourceError(error)))
     }
-    damaged("zstd", io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 #[cfg(test)]
@@ -202,7 +156,6 @@ mod tests {
     use std::io::Write as _;
 
     use flate2::write::GzEncoder;
-    use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
     use super::*;
 
@@ -213,7 +166,10 @@ mod tests {
     }
 
     fn zstd(text: &str) -> Vec<u8> {
-        compress_to_vec(text.as_bytes(), CompressionLevel::Fastest)
+        let mut out = zstd::Encoder::new(Vec::new(), 1).unwrap();
+        out.include_checksum(true).unwrap();
+        out.write_all(text.as_bytes()).unwrap();
+        out.finish().unwrap()
     }
 
     fn unpack(file: &[u8], told: Option<Compression>) -> Result<String, FileError> {
@@ -266,6 +222,9 @@ mod tests {
         );
         check(&gzip[..gzip.len() - 9], None, "the gzip data is cut off");
         check(&zstd[..zstd.len() - 6], None, "the zstd data is cut off");
+        let mut damaged = zstd.clone();
+        damaged[zstd.len() - 1] ^= 1;
+        check(&damaged, None, "the zstd data is damaged: Restored data doesn't match checksum");
         let mut damaged = gzip.clone();
         damaged[gzip.len() - 6] ^= 1;
         check(

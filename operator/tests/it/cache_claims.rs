@@ -56,7 +56,7 @@ async fn a_new_default_cache_has_three_nodes_and_no_claims() {
 #[test]
 fn the_chart_has_the_operators_default_cache() {
     let values = include_str!("../../../charts/stator/values.yaml");
-    let values: Value = serde_yaml_ng::from_str(values).unwrap();
+    let values: Value = stator_yaml::from_str(values).unwrap();
     let default = DefaultDaxCluster::default();
     assert_eq!(default, serde_json::from_value(values["daxCluster"].clone()).unwrap());
 }

@@ -380,7 +380,7 @@ impl State {
     fn restore(&mut self, source: &str, table: &str, key_name: Option<&str>) -> ServiceTable {
         self.restores.push(source.to_owned());
         let orders = include_str!("../../../examples/orders.yaml");
-        let orders: stator_operator::crd::Table = serde_yaml_ng::from_str(orders).unwrap();
+        let orders: stator_operator::crd::Table = stator_yaml::from_str(orders).unwrap();
         let restored = ServiceTable {
             key_arn: key_name.map(|name| format!("key of {name}")),
             table_id: format!("restored-{}", self.restores.len()),

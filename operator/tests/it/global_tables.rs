@@ -61,7 +61,7 @@ async fn one_manifest_creates_and_pairs_two_regions_and_then_writes_nothing() {
     let world = World::new();
     let text = include_str!("../../../examples/global-table.yaml")
         .replace("# localRegions", "localRegions");
-    let example: Value = serde_yaml_ng::from_str(&text).unwrap();
+    let example: Value = stator_yaml::from_str(&text).unwrap();
     world.apply(GLOBAL, "GlobalTable", example["spec"].clone());
     settle(&world).await;
     for cluster in objects::<StorageCluster>(&world, "storageclusters") {
@@ -99,7 +99,7 @@ async fn one_manifest_creates_and_pairs_two_regions_and_then_writes_nothing() {
 async fn a_global_table_reaches_no_cluster_of_another_namespace() {
     let world = World::new();
     let text = include_str!("../../../examples/global-table.yaml");
-    let mut example: Value = serde_yaml_ng::from_str(text).unwrap();
+    let mut example: Value = stator_yaml::from_str(text).unwrap();
     example["spec"]["stator"]["table"]["stator"] = json!({"storageCluster": "host/default"});
     world.apply(GLOBAL, "GlobalTable", example["spec"].clone());
     settle(&world).await;
@@ -208,7 +208,7 @@ fn readme_spec() -> Value {
     let blocks = include_str!("../../../README.md").split("```yaml").skip(1);
     let mut blocks = blocks.filter_map(|block| block.split("```").next());
     let manifest = blocks.find(|block| block.contains("kind: GlobalTable")).unwrap();
-    serde_yaml_ng::from_str::<Value>(manifest).unwrap()["spec"].clone()
+    stator_yaml::from_str::<Value>(manifest).unwrap()["spec"].clone()
 }
 
 async fn start_paris(world: &World) {

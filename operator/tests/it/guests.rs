@@ -364,7 +364,7 @@ fn texts(schema: &Value, path: &str, all: &mut Vec<(String, Option<String>)>) {
 fn every_field_that_a_guest_can_use_was_checked_for_what_it_names() {
     let mut found = Vec::new();
     for (_, text) in manifests().unwrap() {
-        let definition: Value = serde_yaml_ng::from_str(&text).unwrap();
+        let definition: Value = stator_yaml::from_str(&text).unwrap();
         let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let mut all = Vec::new();

@@ -188,7 +188,7 @@ async fn the_default_cluster_requests_what_a_warm_node_uses_unless_it_shares_one
     for (has_several, expected) in [(true, "800Mi"), (false, "512Mi")] {
         let mut world = World::new();
         let values: Value =
-            serde_yaml_ng::from_str(include_str!("../../../charts/stator/values.yaml")).unwrap();
+            stator_yaml::from_str(include_str!("../../../charts/stator/values.yaml")).unwrap();
         world.context.defaults.storage_cluster =
             serde_json::from_value(values["storageCluster"].clone()).unwrap();
         if has_several {

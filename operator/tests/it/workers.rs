@@ -270,6 +270,48 @@ async fn a_gateway_runs_without_an_identity_once_its_routes_are_valid() {
     }
 }
 
+/// Returns the metadata that `kubectl apply` leaves for a manifest with `spec`.
+fn applied(spec: &Value) -> Value {
+    let manifest = json!({"spec": spec}).to_string();
+    json!({"annotations": {"kubectl.kubernetes.io/last-applied-configuration": manifest}})
+}
+
+#[tokio::test]
+async fn a_route_whose_attributes_have_no_value_shows_no_more_than_before() {
+    let world = world().await;
+    let spec = |attributes: Option<Value>| {
+        let mut route = json!({"path": "/orders", "table": "orders", "methods": ["GET"]});
+        route.as_object_mut().unwrap().extend(attributes.map(|it| ("attributes".to_owned(), it)));
+        json!({"roleArn": "arn:aws:iam::000000000000:role/user", "routes": [route]})
+    };
+    let hides = || {
+        let deployment = world.api.get(&format!("{DEPLOYMENTS}web-gateway")).unwrap();
+        deployment.to_string().contains("title")
+    };
+    world.apply(GATEWAY, "RestGateway", spec(Some(Value::Null)));
+    assert_eq!(world.settle(GATEWAY).await, "InvalidRoute");
+    assert!(world.api.paths(DEPLOYMENTS).is_empty());
+
+    world.api.change(GATEWAY, json!({"spec": spec(Some(json!(["title"])))}));
+    assert_eq!(world.settle(GATEWAY).await, "Synced");
+    let patched = json!({"metadata": applied(&spec(Some(Value::Null))), "spec": spec(None)});
+    world.api.change(GATEWAY, patched);
+    assert_eq!(world.settle(GATEWAY).await, "InvalidRoute");
+    assert!(hides());
+
+    world.api.change(GATEWAY, json!({"metadata": applied(&spec(None))}));
+    assert_eq!(world.settle(GATEWAY).await, "Synced");
+    assert!(!hides());
+}
+
+#[tokio::test]
+async fn a_trigger_whose_filters_have_no_value_delivers_nothing() {
+    let world = world_with_trigger().await;
+    world.api.change(TRIGGER, json!({"metadata": applied(&json!({"filterCriteria": null}))}));
+    assert_eq!(world.settle(TRIGGER).await, "InvalidSpec");
+    assert!(world.api.paths(DEPLOYMENTS).is_empty());
+}
+
 #[tokio::test]
 async fn manifests_alone_give_a_gateway_its_provider_and_its_role() {
     let world = world().await;
@@ -277,7 +319,7 @@ async fn manifests_alone_give_a_gateway_its_provider_and_its_role() {
     let text = include_str!("../../../examples/session-app/todo/declared.yaml");
     let specs = Vec::from_iter(
         text.split("\n---\n")
-            .map(|document| serde_yaml_ng::from_str::<Value>(document).unwrap()["spec"].take()),
+            .map(|document| stator_yaml::from_str::<Value>(document).unwrap()["spec"].take()),
     );
     let [cluster, table, role, gateway] = specs.try_into().unwrap();
     world.apply(&TABLE.replace("orders", "todos"), "Table", table);

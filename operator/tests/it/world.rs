@@ -65,7 +65,7 @@ impl World {
 
     pub(crate) fn apply_orders(&self) {
         let text = include_str!("../../../examples/orders.yaml");
-        let mut table: Value = serde_yaml_ng::from_str(text).unwrap();
+        let mut table: Value = stator_yaml::from_str(text).unwrap();
         table["metadata"]["namespace"] = json!("shop");
         self.api.put(TABLE, table);
     }

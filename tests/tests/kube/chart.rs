@@ -21,9 +21,7 @@ fn rendered(settings: &[&str]) -> Result<Vec<Value>, String> {
         helm.args(["--set-json", setting]);
     }
     let text = try_run(&mut helm)?;
-    let documents = serde_yaml_ng::Deserializer::from_str(&text);
-    let objects = documents.map(|document| serde::Deserialize::deserialize(document).unwrap());
-    Ok(objects.filter(|object: &Value| !object.is_null()).collect())
+    Ok(stator_yaml::documents(&text).into_iter().map(Result::unwrap).collect())
 }
 
 fn kinds(objects: &[Value], kind: &str) -> usize {
@@ -98,7 +96,7 @@ fn defaults(settings: &[&str]) -> Value {
     let objects = rendered(settings).unwrap();
     let mut maps = objects.iter().filter(|object| object["kind"] == "ConfigMap");
     let text = maps.next().unwrap()["data"]["defaults.yaml"].as_str().unwrap();
-    serde_yaml_ng::from_str(text).unwrap()
+    stator_yaml::from_str(text).unwrap()
 }
 
 #[test]

@@ -30,7 +30,8 @@ fn write_manifests(folder: &Path) {
         std::fs::copy(file.path(), folder.join(file.file_name())).unwrap();
     }
     let path = folder.join("1-cluster.yaml");
-    let mut cluster: Value = serde_yaml_ng::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    let mut cluster: Value =
+        stator_yaml::from_str(&std::fs::read_to_string(&path).unwrap()).unwrap();
     let spec = &mut cluster["spec"];
     spec["racks"] = json!([{"name": "a"}, {"name": "b"}, {"name": "c"}]);
     spec["resources"] = json!({"requests": {"cpu": "10m", "memory": "128Mi"}});

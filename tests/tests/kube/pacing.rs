@@ -73,7 +73,7 @@ fn default_resync() -> Undo<'static> {
 
 /// A list of so many Tables like the example, with these further fields.
 fn tables(number: usize, fields: &Value) -> String {
-    let example: Value = serde_yaml_ng::from_str(&example()).unwrap();
+    let example: Value = stator_yaml::from_str(&example()).unwrap();
     let items = (0..number).map(|at| {
         let mut table = example.clone();
         table["metadata"]["name"] = json!(format!("many-{at}"));
@@ -178,8 +178,7 @@ fn a_thousand_tables_at_rest_cause_less_than_one_call_a_second() {
 fn time_until_ready(namespace: &str, name: &str) -> Duration {
     let mut times = [0, 1, 2].map(|at| {
         let name = format!("{name}-{at}");
-        let mut table: Value =
-            serde_yaml_ng::from_str(&example().replace("orders", &name)).unwrap();
+        let mut table: Value = stator_yaml::from_str(&example().replace("orders", &name)).unwrap();
         table["metadata"]["annotations"] = json!({"services.k8s.aws/deletion-policy": "delete"});
         let (file, object) = (tempfile::NamedTempFile::new().unwrap(), format!("table/{name}"));
         std::fs::write(file.path(), table.to_string()).unwrap();

@@ -3,7 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 use stator_tests::images;
 
@@ -23,8 +22,7 @@ fn blocks(language: &str) -> Vec<&'static str> {
 }
 
 fn objects(manifest: &str) -> Vec<Value> {
-    let documents = serde_yaml_ng::Deserializer::from_str(manifest);
-    documents.map(|document| Value::deserialize(document).unwrap()).collect()
+    stator_yaml::documents(manifest).into_iter().map(Result::unwrap).collect()
 }
 
 fn await_ready(name: &str) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::installation::{example, turn};
@@ -27,8 +26,8 @@ fn every_manifest_of_the_corpus_is_refused_and_leaves_nothing() {
     let _turn = turn();
     let before = objects();
     let mut checked = 0;
-    for document in serde_yaml_ng::Deserializer::from_str(CORPUS) {
-        let manifest = Value::deserialize(document).unwrap();
+    for document in stator_yaml::documents(CORPUS) {
+        let manifest = document.unwrap();
         let expected = manifest.pointer(EXPECTED).unwrap().as_str().unwrap();
         check(&manifest.to_string(), expected);
         checked += 1;

@@ -97,8 +97,8 @@ spec:
             - message: a backup cannot be changed
               rule: self.backupName == oldSelf.backupName && self.tableName == oldSelf.tableName
             - fieldPath: .stator
-              message: 'stator.storageCluster: a backup cannot be changed'
-              rule: '(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : '''') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : '''')'
+              message: "stator.storageCluster: a backup cannot be changed"
+              rule: "(has(self.stator) && has(self.stator.storageCluster) ? self.stator.storageCluster : '') == (has(oldSelf.stator) && has(oldSelf.stator.storageCluster) ? oldSelf.stator.storageCluster : '')"
           status:
             default:
               observedGeneration: -1
@@ -136,10 +136,10 @@ spec:
                 format: int64
                 type: integer
               backupStatus:
-                description: '`CREATING`, `AVAILABLE` or `DELETED`.'
+                description: "`CREATING`, `AVAILABLE` or `DELETED`."
                 type: string
               backupType:
-                description: '`USER`, `SYSTEM` or `AWS_BACKUP`.'
+                description: "`USER`, `SYSTEM` or `AWS_BACKUP`."
                 type: string
               conditions:
                 description: The state of the object. `kubectl wait --for=condition=Ready` waits for `Ready`.
@@ -161,10 +161,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -211,7 +211,7 @@ spec:
                         description: What is wrong with the backup.
                         type: string
                       step:
-                        description: '`Requested`, `Restoring`, `Compared` or `Done`.'
+                        description: "`Requested`, `Restoring`, `Compared` or `Done`."
                         type: string
                       tableName:
                         description: The table, which the operator deletes afterwards.

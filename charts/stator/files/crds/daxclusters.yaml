@@ -204,7 +204,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -270,7 +270,7 @@ spec:
                                   type: object
                               type: object
                             namespaces:
-                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                              description: "The namespaces of the other pods. Absent: the namespace of this object."
                               items:
                                 type: string
                               type: array
@@ -333,7 +333,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -399,7 +399,7 @@ spec:
                                   type: object
                               type: object
                             namespaces:
-                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                              description: "The namespaces of the other pods. Absent: the namespace of this object."
                               items:
                                 type: string
                               type: array
@@ -415,17 +415,17 @@ spec:
                     type: object
                 type: object
               audit:
-                description: 'The audit log. Absent: none.'
+                description: "The audit log. Absent: none."
                 properties:
                   dataEvents:
-                    description: 'The data operations to log, besides control operations and refusals. Absent: `none`.'
+                    description: "The data operations to log, besides control operations and refusals. Absent: `none`."
                     enum:
                     - none
                     - writes
                     - all
                     type: string
                   destination:
-                    description: 'Absent, or `stdout`: the pods'' logs. `store`: the backup store of a storage cluster.'
+                    description: "Absent, or `stdout`: the pods' logs. `store`: the backup store of a storage cluster."
                     enum:
                     - stdout
                     - store
@@ -438,10 +438,10 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-validations:
-                - message: 'tables: needs dataEvents writes or all'
-                  rule: '!has(self.tables) || (has(self.dataEvents) && self.dataEvents != ''none'')'
-                - message: 'destination: a cache has no store'
-                  rule: '!has(self.destination) || self.destination == ''stdout'''
+                - message: "tables: needs dataEvents writes or all"
+                  rule: "!has(self.tables) || (has(self.dataEvents) && self.dataEvents != 'none')"
+                - message: "destination: a cache has no store"
+                  rule: "!has(self.destination) || self.destination == 'stdout'"
               coherent:
                 default: false
                 description: |-
@@ -469,7 +469,7 @@ spec:
                   consistent read. Absent: false.
                 type: boolean
               image:
-                description: 'Image of the cache nodes. Absent: the image of the operator''s version.'
+                description: "Image of the cache nodes. Absent: the image of the operator's version."
                 type: string
               imagePullPolicy:
                 description: When kubelets pull the image.
@@ -516,17 +516,17 @@ spec:
                 description: The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
                 properties:
                   fsGroup:
-                    description: 'The group that owns the volumes. Absent: 65532.'
+                    description: "The group that owns the volumes. Absent: 65532."
                     format: int32
                     minimum: 0.0
                     type: integer
                   runAsGroup:
-                    description: 'Their group id. Absent: 65532.'
+                    description: "Their group id. Absent: 65532."
                     format: int32
                     minimum: 0.0
                     type: integer
                   runAsUser:
-                    description: 'The user id of the processes. Absent: 65532.'
+                    description: "The user id of the processes. Absent: 65532."
                     format: int32
                     minimum: 1.0
                     type: integer
@@ -551,11 +551,11 @@ spec:
                 type: string
               replicas:
                 default: 1
-                description: 'Number of cache nodes: one primary, and replicas that take over from it.'
+                description: "Number of cache nodes: one primary, and replicas that take over from it."
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - message: 'replicas must be between 1 and 11: one primary and up to ten replicas'
+                - message: "replicas must be between 1 and 11: one primary and up to ten replicas"
                   rule: self >= 1 && self <= 11
               resources:
                 description: |-
@@ -572,12 +572,12 @@ spec:
                     description: Annotations of the Service, such as those that make a load balancer internal.
                     type: object
                   trafficDistribution:
-                    description: '`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node.'
+                    description: "`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node."
                     enum:
                     - PreferClose
                     type: string
                   type:
-                    description: 'Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`.'
+                    description: "Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`."
                     enum:
                     - ClusterIP
                     - NodePort
@@ -594,12 +594,12 @@ spec:
                     description: The cert-manager issuer from which the operator requests the certificate.
                     properties:
                       group:
-                        description: 'Absent: `cert-manager.io`.'
+                        description: "Absent: `cert-manager.io`."
                         maxLength: 253
                         minLength: 1
                         type: string
                       kind:
-                        description: 'Absent: `Issuer`.'
+                        description: "Absent: `Issuer`."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -612,7 +612,7 @@ spec:
                     - name
                     type: object
                   required:
-                    description: 'Refuse plain text. Absent: false.'
+                    description: "Refuse plain text. Absent: false."
                     type: boolean
                   secretName:
                     description: |-
@@ -624,7 +624,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: at most one of secretName and issuerRef may be given
-                  rule: '!(has(self.secretName) && has(self.issuerRef))'
+                  rule: "!(has(self.secretName) && has(self.issuerRef))"
               tolerations:
                 description: Taints that the pods tolerate, as in a pod.
                 items:
@@ -632,7 +632,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 type: array
               upstream:
-                description: 'The DynamoDB endpoint behind the cache. Absent: the storage cluster of the same name.'
+                description: "The DynamoDB endpoint behind the cache. Absent: the storage cluster of the same name."
                 properties:
                   callersSecretName:
                     description: Secret with a member `credentials.json` that lists the callers which the cache accepts.
@@ -667,7 +667,7 @@ spec:
                 - message: exactly one of storageCluster and endpoint must be given
                   rule: has(self.storageCluster) != has(self.endpoint)
                 - message: endpoint also needs region, credentialsSecretName and callersSecretName
-                  rule: '!has(self.endpoint) || (has(self.region) && has(self.credentialsSecretName) && has(self.callersSecretName))'
+                  rule: "!has(self.endpoint) || (has(self.region) && has(self.credentialsSecretName) && has(self.callersSecretName))"
               volume:
                 description: |-
                   A claim for each cache node, for the attribute lists of DAX clients. Cannot be added or changed. Absent: a new cache keeps the
@@ -680,11 +680,11 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   storageClassName:
-                    description: 'StorageClass of the volume. Absent: the default class of the Kubernetes cluster.'
+                    description: "StorageClass of the volume. Absent: the default class of the Kubernetes cluster."
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'volume cannot be changed: claim templates are immutable'
+                - message: "volume cannot be changed: claim templates are immutable"
                   rule: self == oldSelf
             type: object
           status:
@@ -712,10 +712,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -754,7 +754,7 @@ spec:
                     format: date-time
                     type: string
                   step:
-                    description: 'What the nodes are counted for: the reason of the conditions, such as `Starting`, `RollingUpdate` or `AddingNodes`.'
+                    description: "What the nodes are counted for: the reason of the conditions, such as `Starting`, `RollingUpdate` or `AddingNodes`."
                     type: string
                 required:
                 - nodes
@@ -780,14 +780,14 @@ spec:
         title: DaxCluster
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 40 characters, so that the names of pods and volumes fit'
+        - message: "metadata.name: at most 40 characters, so that the names of pods and volumes fit"
           rule: self.metadata.name.size() <= 40
-        - message: 'metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it'
+        - message: "metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it"
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'spec.volume cannot be added: claim templates are immutable'
-          rule: '!has(self.spec.volume) || has(oldSelf.spec.volume)'
-        - message: 'spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the stream has reported as changed'
-          rule: '!self.spec.coherent || self.spec.fillConsistency == ''strong'''
+        - message: "spec.volume cannot be added: claim templates are immutable"
+          rule: "!has(self.spec.volume) || has(oldSelf.spec.volume)"
+        - message: "spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the stream has reported as changed"
+          rule: "!self.spec.coherent || self.spec.fillConsistency == 'strong'"
     served: true
     storage: true
     subresources:

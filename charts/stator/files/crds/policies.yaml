@@ -40,7 +40,7 @@ spec:
             description: Desired state of a managed policy.
             properties:
               name:
-                description: 'Name in IAM. Absent: the name of this object.'
+                description: "Name in IAM. Absent: the name of this object."
                 maxLength: 128
                 minLength: 1
                 pattern: ^[a-zA-Z0-9_+=,.@-]+$
@@ -53,7 +53,7 @@ spec:
                 description: Fields that ACK does not have.
                 properties:
                   storageCluster:
-                    description: 'The `StorageCluster` of this namespace. Absent: `default`.'
+                    description: "The `StorageCluster` of this namespace. Absent: `default`."
                     maxLength: 40
                     minLength: 1
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -68,7 +68,7 @@ spec:
             description: Observed state in IAM.
             properties:
               accessKeyID:
-                description: 'For an `AccessKey`: the key that its Secret last held.'
+                description: "For an `AccessKey`: the key that its Secret last held."
                 type: string
               ackResourceMetadata:
                 description: ARN, account and Region.
@@ -109,10 +109,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:

@@ -70,7 +70,7 @@ spec:
                 description: Make the first backups at once.
                 type: boolean
               keep:
-                description: 'Which of its backups stay. Absent: all. The last good backup of a table always stays.'
+                description: "Which of its backups stay. Absent: all. The last good backup of a table always stays."
                 properties:
                   days:
                     description: Keeps backups for so many days.
@@ -86,7 +86,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'keep: needs newest or days'
+                - message: "keep: needs newest or days"
                   rule: has(self.newest) || has(self.days)
               schedule:
                 description: |-
@@ -96,10 +96,10 @@ spec:
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
-                - message: 'schedule: needs five cron fields, such as 0 2 * * *'
+                - message: "schedule: needs five cron fields, such as 0 2 * * *"
                   rule: self.startsWith('@') || self.trim().split(' ').filter(f, f != '').size() == 5
               storageCluster:
-                description: 'The `StorageCluster` that holds the tables, as `NAME` or `NAMESPACE/NAME`. Absent: `default`.'
+                description: "The `StorageCluster` that holds the tables, as `NAME` or `NAMESPACE/NAME`. Absent: `default`."
                 maxLength: 104
                 minLength: 1
                 pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
@@ -153,7 +153,7 @@ spec:
                     type: object
                 type: object
               timeZone:
-                description: 'Name of the time zone of `schedule`, such as `Europe/Berlin`. Absent: UTC.'
+                description: "Name of the time zone of `schedule`, such as `Europe/Berlin`. Absent: UTC."
                 maxLength: 64
                 minLength: 1
                 type: string
@@ -196,10 +196,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -238,7 +238,7 @@ spec:
                 description: The times in force. A run that was due before they were set is not made up for.
                 properties:
                   schedule:
-                    description: '`spec.schedule` and its time zone.'
+                    description: "`spec.schedule` and its time zone."
                     type: string
                   since:
                     description: Since when they hold.
@@ -258,7 +258,7 @@ spec:
         title: ScheduledBackup
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 52 characters, so that the names of its Backups fit'
+        - message: "metadata.name: at most 52 characters, so that the names of its Backups fit"
           rule: self.metadata.name.size() <= 52
     served: true
     storage: true

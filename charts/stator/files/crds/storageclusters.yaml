@@ -57,7 +57,7 @@ spec:
             description: Desired state of a storage cluster.
             properties:
               accountId:
-                default: '000000000000'
+                default: "000000000000"
                 description: Account number in ARNs, 12 digits. Fixed at creation.
                 pattern: ^[0-9]{12}$
                 type: string
@@ -216,7 +216,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -282,7 +282,7 @@ spec:
                                   type: object
                               type: object
                             namespaces:
-                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                              description: "The namespaces of the other pods. Absent: the namespace of this object."
                               items:
                                 type: string
                               type: array
@@ -345,7 +345,7 @@ spec:
                                       type: object
                                   type: object
                                 namespaces:
-                                  description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                                  description: "The namespaces of the other pods. Absent: the namespace of this object."
                                   items:
                                     type: string
                                   type: array
@@ -411,7 +411,7 @@ spec:
                                   type: object
                               type: object
                             namespaces:
-                              description: 'The namespaces of the other pods. Absent: the namespace of this object.'
+                              description: "The namespaces of the other pods. Absent: the namespace of this object."
                               items:
                                 type: string
                               type: array
@@ -427,17 +427,17 @@ spec:
                     type: object
                 type: object
               audit:
-                description: 'The audit log. Absent: none.'
+                description: "The audit log. Absent: none."
                 properties:
                   dataEvents:
-                    description: 'The data operations to log, besides control operations and refusals. Absent: `none`.'
+                    description: "The data operations to log, besides control operations and refusals. Absent: `none`."
                     enum:
                     - none
                     - writes
                     - all
                     type: string
                   destination:
-                    description: 'Absent, or `stdout`: the pods'' logs. `store`: the backup store of a storage cluster.'
+                    description: "Absent, or `stdout`: the pods' logs. `store`: the backup store of a storage cluster."
                     enum:
                     - stdout
                     - store
@@ -450,13 +450,13 @@ spec:
                     type: array
                 type: object
                 x-kubernetes-validations:
-                - message: 'tables: needs dataEvents writes or all'
-                  rule: '!has(self.tables) || (has(self.dataEvents) && self.dataEvents != ''none'')'
+                - message: "tables: needs dataEvents writes or all"
+                  rule: "!has(self.tables) || (has(self.dataEvents) && self.dataEvents != 'none')"
               autoscaling:
-                description: 'Limits within which the operator makes space when disks fill. Absent: it makes none.'
+                description: "Limits within which the operator makes space when disks fill. Absent: it makes none."
                 properties:
                   diskUsedPercent:
-                    description: 'The operator acts when so much of one disk is used, with the reserve that its node keeps free. Absent: 80.'
+                    description: "The operator acts when so much of one disk is used, with the reserve that its node keeps free. Absent: 80."
                     format: int32
                     maximum: 95.0
                     minimum: 10.0
@@ -470,7 +470,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   maxVolumeSize:
-                    description: 'The largest size of a volume, as a Kubernetes quantity. Absent: volumes keep `volume.size`.'
+                    description: "The largest size of a volume, as a Kubernetes quantity. Absent: volumes keep `volume.size`."
                     maxLength: 30
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -481,7 +481,7 @@ spec:
                   node at a time.
                 properties:
                   archiveIntervalSeconds:
-                    description: 'Seconds between two uploads of a table''s changes. A lost cluster loses about this much, and each upload costs requests. Absent: 10.'
+                    description: "Seconds between two uploads of a table's changes. A lost cluster loses about this much, and each upload costs requests. Absent: 10."
                     format: int64
                     maximum: 3600.0
                     minimum: 1.0
@@ -548,7 +548,7 @@ spec:
                         pattern: ^https?://[^\s]+$
                         type: string
                       keepDeletedDays:
-                        description: 'Days for which a copy stays after its backup was deleted. Absent: 7.'
+                        description: "Days for which a copy stays after its backup was deleted. Absent: 7."
                         format: int64
                         maximum: 3650.0
                         minimum: 0.0
@@ -574,12 +574,12 @@ spec:
                         minLength: 1
                         type: string
                       secretName:
-                        description: 'Secret of this namespace with the credentials of this store. Absent: the identity of the pods.'
+                        description: "Secret of this namespace with the credentials of this store. Absent: the identity of the pods."
                         maxLength: 253
                         minLength: 1
                         type: string
                       serverSideEncryption:
-                        description: 'How the service encrypts the files. Absent: as the bucket says.'
+                        description: "How the service encrypts the files. Absent: as the bucket says."
                         enum:
                         - AES256
                         - aws:kms
@@ -597,12 +597,12 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .volumeClaimName
-                      message: 'volumeClaimName: is needed for a destination file:///backup-copies, and only for that'
+                      message: "volumeClaimName: is needed for a destination file:///backup-copies, and only for that"
                       rule: self.destination.startsWith('file:') == has(self.volumeClaimName)
                     - message: region, pathStyle, serverSideEncryption and kmsKeyID go with a destination s3://BUCKET only
                       rule: self.destination.startsWith('s3:') || !(has(self.region) || has(self.pathStyle) || has(self.serverSideEncryption) || has(self.kmsKeyID))
                     - message: a destination file:///backup-copies needs neither endpoint, secretName nor certificateAuthority
-                      rule: '!self.destination.startsWith(''file:'') || !(has(self.endpoint) || has(self.secretName) || has(self.certificateAuthority))'
+                      rule: "!self.destination.startsWith('file:') || !(has(self.endpoint) || has(self.secretName) || has(self.certificateAuthority))"
                   destination:
                     description: |-
                       `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`, or `file:///backups` for the volume that
@@ -651,7 +651,7 @@ spec:
                     minLength: 1
                     type: string
                   serverSideEncryption:
-                    description: 'How the service encrypts the files. Absent: as the bucket says.'
+                    description: "How the service encrypts the files. Absent: as the bucket says."
                     enum:
                     - AES256
                     - aws:kms
@@ -674,20 +674,20 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .volumeClaimName
-                  message: 'volumeClaimName: is needed for a destination file:///backups, and only for that'
+                  message: "volumeClaimName: is needed for a destination file:///backups, and only for that"
                   rule: self.destination.startsWith('file:') == has(self.volumeClaimName)
                 - message: region, pathStyle, serverSideEncryption and kmsKeyID go with a destination s3://BUCKET only
                   rule: self.destination.startsWith('s3:') || !(has(self.region) || has(self.pathStyle) || has(self.serverSideEncryption) || has(self.kmsKeyID))
                 - message: a destination file:///backups needs neither endpoint, secretName nor certificateAuthority
-                  rule: '!self.destination.startsWith(''file:'') || !(has(self.endpoint) || has(self.secretName) || has(self.certificateAuthority))'
+                  rule: "!self.destination.startsWith('file:') || !(has(self.endpoint) || has(self.secretName) || has(self.certificateAuthority))"
                 - fieldPath: .copyTo
-                  message: 'copyTo.destination: must not overlap destination'
-                  rule: '!has(self.copyTo) || !((self.copyTo.destination + ''/'').startsWith(self.destination + ''/'') || (self.destination + ''/'').startsWith(self.copyTo.destination + ''/''))'
+                  message: "copyTo.destination: must not overlap destination"
+                  rule: "!has(self.copyTo) || !((self.copyTo.destination + '/').startsWith(self.destination + '/') || (self.destination + '/').startsWith(self.copyTo.destination + '/'))"
               encryption:
                 description: Encrypts volumes and backups, and opens those of `restore`. It cannot be undone.
                 properties:
                   certificateAuthority:
-                    description: 'The CA of Vault or KMS. Absent: the public ones.'
+                    description: "The CA of Vault or KMS. Absent: the public ones."
                     properties:
                       configMapName:
                         description: A ConfigMap of this namespace.
@@ -713,7 +713,7 @@ spec:
                     description: AWS KMS, for the keys that tables name.
                     properties:
                       endpoint:
-                        description: 'URL of KMS. Absent: that of the Region.'
+                        description: "URL of KMS. Absent: that of the Region."
                         pattern: ^https?://
                         type: string
                       region:
@@ -722,7 +722,7 @@ spec:
                         minLength: 1
                         type: string
                       secretName:
-                        description: 'A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Absent: the pods'' own identity at AWS.'
+                        description: "A Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Absent: the pods' own identity at AWS."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -749,7 +749,7 @@ spec:
                         pattern: ^https?://
                         type: string
                       authMount:
-                        description: 'Path of that authentication. Absent: `kubernetes`.'
+                        description: "Path of that authentication. Absent: `kubernetes`."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -769,7 +769,7 @@ spec:
                         minLength: 1
                         type: string
                       transitMount:
-                        description: 'Path of the transit engine. Absent: `transit`.'
+                        description: "Path of the transit engine. Absent: `transit`."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -784,18 +784,18 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: at most one of vault and kms may be given
-                  rule: '!(has(self.vault) && has(self.kms))'
+                  rule: "!(has(self.vault) && has(self.kms))"
               engine:
                 description: The storage engine of each node. A change restarts one node at a time.
                 properties:
                   cacheBytes:
-                    description: 'The size of the block cache. Absent: it follows the pod''s memory limit.'
+                    description: "The size of the block cache. Absent: it follows the pod's memory limit."
                     format: int64
                     maximum: 1099511627776.0
                     minimum: 8388608.0
                     type: integer
                   compactionThreads:
-                    description: 'The threads for compactions. Absent: they follow the pod''s CPU limit.'
+                    description: "The threads for compactions. Absent: they follow the pod's CPU limit."
                     format: int32
                     maximum: 3.0
                     minimum: 1.0
@@ -804,7 +804,7 @@ spec:
                     description: Compress the items of STANDARD_INFREQUENT_ACCESS tables even if they are encrypted. Their sizes then depend on their contents.
                     type: boolean
                   memtableBytes:
-                    description: 'The size of each of the three memtables. Absent: it follows the pod''s memory limit.'
+                    description: "The size of each of the three memtables. Absent: it follows the pod's memory limit."
                     format: int32
                     maximum: 134217728.0
                     minimum: 4194304.0
@@ -835,7 +835,7 @@ spec:
                       minimum: 1.0
                       type: integer
                     maxTables:
-                      description: 'The most tables, with those whose `Table` was deleted. Absent: only the cluster''s quota applies.'
+                      description: "The most tables, with those whose `Table` was deleted. Absent: only the cluster's quota applies."
                       format: int32
                       maximum: 10000.0
                       minimum: 0.0
@@ -876,7 +876,7 @@ spec:
                       minItems: 1
                       type: array
                     keys:
-                      description: 'Its public keys, as a JSON Web Key Set. Absent: the storage nodes fetch them, and restart one at a time to learn the URL.'
+                      description: "Its public keys, as a JSON Web Key Set. Absent: the storage nodes fetch them, and restart one at a time to learn the URL."
                       maxLength: 65536
                       type: string
                     url:
@@ -894,7 +894,7 @@ spec:
                 - url
                 x-kubernetes-list-type: map
               image:
-                description: 'Image of the storage nodes. Absent: the image of the operator''s version. A change restarts one node at a time.'
+                description: "Image of the storage nodes. Absent: the image of the operator's version. A change restarts one node at a time."
                 type: string
               imagePullPolicy:
                 description: When kubelets pull the image.
@@ -904,7 +904,7 @@ spec:
                 - Never
                 type: string
               lineage:
-                description: 'The lost clusters in the backup store that this one follows. Absent: those with its namespace and name, and it restores none.'
+                description: "The lost clusters in the backup store that this one follows. Absent: those with its namespace and name, and it restores none."
                 properties:
                   name:
                     description: The name, such as `shop-production`. Give each environment its own.
@@ -941,19 +941,19 @@ spec:
                 description: When partitions split. A change restarts one node at a time.
                 properties:
                   sizeBytes:
-                    description: 'A partition whose items have more bytes is split. Absent: 10737418240, which is 10 GiB.'
+                    description: "A partition whose items have more bytes is split. Absent: 10737418240, which is 10 GiB."
                     format: int64
                     maximum: 1125899906842624.0
                     minimum: 65536.0
                     type: integer
                   windowSeconds:
-                    description: 'The time over which requests are counted. Absent: 300.'
+                    description: "The time over which requests are counted. Absent: 300."
                     format: int32
                     maximum: 86400.0
                     minimum: 1.0
                     type: integer
                   writesPerSecond:
-                    description: 'A partition with more writes a second is split. Three reads count as one write. Absent: 800.'
+                    description: "A partition with more writes a second is split. Three reads count as one write. Absent: 800."
                     format: int32
                     maximum: 1000000000.0
                     minimum: 1.0
@@ -987,17 +987,17 @@ spec:
                 description: The user and groups of the pods. They override the defaults, also those of the chart's `pods.platformUserIds`.
                 properties:
                   fsGroup:
-                    description: 'The group that owns the volumes. Absent: 65532.'
+                    description: "The group that owns the volumes. Absent: 65532."
                     format: int32
                     minimum: 0.0
                     type: integer
                   runAsGroup:
-                    description: 'Their group id. Absent: 65532.'
+                    description: "Their group id. Absent: 65532."
                     format: int32
                     minimum: 0.0
                     type: integer
                   runAsUser:
-                    description: 'The user id of the processes. Absent: 65532.'
+                    description: "The user id of the processes. Absent: 65532."
                     format: int32
                     minimum: 1.0
                     type: integer
@@ -1017,19 +1017,19 @@ spec:
                 description: The limits of tables and of the account. A change restarts one node at a time.
                 properties:
                   accountUnits:
-                    description: 'The most provisioned units of all tables and global indexes together. Absent: no limit.'
+                    description: "The most provisioned units of all tables and global indexes together. Absent: no limit."
                     format: int32
                     maximum: 1000000000.0
                     minimum: 1.0
                     type: integer
                   tableUnits:
-                    description: 'The most units that a table or global index may set. Absent: 40000.'
+                    description: "The most units that a table or global index may set. Absent: 40000."
                     format: int32
                     maximum: 1000000000.0
                     minimum: 1.0
                     type: integer
                   tables:
-                    description: 'The most tables. Absent: 2500.'
+                    description: "The most tables. Absent: 2500."
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -1053,7 +1053,7 @@ spec:
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
                     zone:
-                      description: 'The value of the label `topologyKey` where this rack runs. Absent: any value that no other rack has.'
+                      description: "The value of the label `topologyKey` where this rack runs. Absent: any value that no other rack has."
                       maxLength: 63
                       minLength: 1
                       type: string
@@ -1064,14 +1064,14 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-validations:
-                - message: 'the zone of a rack is fixed, because its volumes are there: add a rack with another name, and remove this one'
+                - message: "the zone of a rack is fixed, because its volumes are there: add a rack with another name, and remove this one"
                   rule: self.all(r, oldSelf.all(o, o.name != r.name || o == r))
                 - message: two racks have the same name
                   rule: self.all(r, self.exists_one(o, o.name == r.name))
-                - message: 'two racks cannot survive the loss of either: use one, or three or more'
+                - message: "two racks cannot survive the loss of either: use one, or three or more"
                   rule: self.size() != 2
               readLeases:
-                description: 'Serve strongly consistent reads under a leader lease. The nodes'' clocks must run at about the same speed. Absent: false.'
+                description: "Serve strongly consistent reads under a leader lease. The nodes' clocks must run at about the same speed. Absent: false."
                 type: boolean
               reconciliation:
                 description: |-
@@ -1095,13 +1095,13 @@ spec:
                 description: How other Regions reach the replication port, which requires mutual TLS.
                 properties:
                   nodePort:
-                    description: 'Its port on the Kubernetes nodes. Absent: Kubernetes chooses one.'
+                    description: "Its port on the Kubernetes nodes. Absent: Kubernetes chooses one."
                     format: int32
                     maximum: 65535.0
                     minimum: 1.0
                     type: integer
                   serviceType:
-                    description: 'Type of the Service `NAME-replication`. Absent: `ClusterIP`.'
+                    description: "Type of the Service `NAME-replication`. Absent: `ClusterIP`."
                     enum:
                     - ClusterIP
                     - NodePort
@@ -1109,8 +1109,8 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: 'nodePort: needs serviceType NodePort or LoadBalancer'
-                  rule: '!has(self.nodePort) || (has(self.serviceType) && self.serviceType != ''ClusterIP'')'
+                - message: "nodePort: needs serviceType NodePort or LoadBalancer"
+                  rule: "!has(self.nodePort) || (has(self.serviceType) && self.serviceType != 'ClusterIP')"
               resources:
                 description: Requests and limits of each storage node, as in a container.
                 type: object
@@ -1119,13 +1119,13 @@ spec:
                 description: Begin with the tables of a lost cluster. The operator creates no table of a `Table` object before they are back.
                 properties:
                   location:
-                    description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                    description: "URL of the lost cluster's folder: its destination, and the id that its `status.clusterId` had."
                     maxLength: 1024
                     minLength: 8
                     pattern: ^(s3|gs|az|file)://[^\s]+$
                     type: string
                   restoreDateTime:
-                    description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                    description: "The second to which all tables return. Absent: the latest that they have in common."
                     format: date-time
                     type: string
                 required:
@@ -1140,12 +1140,12 @@ spec:
                     description: Annotations of the Service, such as those that make a load balancer internal.
                     type: object
                   trafficDistribution:
-                    description: '`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node.'
+                    description: "`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node."
                     enum:
                     - PreferClose
                     type: string
                   type:
-                    description: 'Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`.'
+                    description: "Type of the Service. Set `tls.required` before you expose it. Absent: `ClusterIP`."
                     enum:
                     - ClusterIP
                     - NodePort
@@ -1157,7 +1157,7 @@ spec:
                   Throughput limits to enforce. `"off"`, which YAML needs in quotes: none. Absent, or `configured`: those that tables set. `full`:
                   also DynamoDB's own limits for partitions and on-demand tables.
                 enum:
-                - 'off'
+                - "off"
                 - configured
                 - full
                 type: string
@@ -1170,12 +1170,12 @@ spec:
                     description: The cert-manager issuer from which the operator requests the certificate.
                     properties:
                       group:
-                        description: 'Absent: `cert-manager.io`.'
+                        description: "Absent: `cert-manager.io`."
                         maxLength: 253
                         minLength: 1
                         type: string
                       kind:
-                        description: 'Absent: `Issuer`.'
+                        description: "Absent: `Issuer`."
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1188,7 +1188,7 @@ spec:
                     - name
                     type: object
                   required:
-                    description: 'Refuse plain text. Absent: false.'
+                    description: "Refuse plain text. Absent: false."
                     type: boolean
                   secretName:
                     description: |-
@@ -1200,7 +1200,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: at most one of secretName and issuerRef may be given
-                  rule: '!(has(self.secretName) && has(self.issuerRef))'
+                  rule: "!(has(self.secretName) && has(self.issuerRef))"
               tolerations:
                 description: Taints that the pods tolerate, as in a pod.
                 items:
@@ -1225,13 +1225,13 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   storageClassName:
-                    description: 'StorageClass of the volume. Absent: the default class of the Kubernetes cluster.'
+                    description: "StorageClass of the volume. Absent: the default class of the Kubernetes cluster."
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .storageClassName
-                  message: 'volume.storageClassName: is fixed at creation'
-                  rule: '(has(self.storageClassName) ? self.storageClassName : '''') == (has(oldSelf.storageClassName) ? oldSelf.storageClassName : '''')'
+                  message: "volume.storageClassName: is fixed at creation"
+                  rule: "(has(self.storageClassName) ? self.storageClassName : '') == (has(oldSelf.storageClassName) ? oldSelf.storageClassName : '')"
               volumeClaimMetadata:
                 description: Further labels and annotations of the volume claims. The operator adds them after Kubernetes has created a claim.
                 properties:
@@ -1261,14 +1261,14 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .nodesPerRack
-              message: 'nodesPerRack: two nodes are worse than one, because neither can go on without the other: use one, or three or more'
+              message: "nodesPerRack: two nodes are worse than one, because neither can go on without the other: use one, or three or more"
               rule: self.racks.size() * self.nodesPerRack != 2
-            - message: 'audit.destination: store needs spec.backup'
-              rule: '!has(self.audit) || !has(self.audit.destination) || self.audit.destination != ''store'' || has(self.backup)'
-            - message: 'lineage: needs spec.backup'
-              rule: '!has(self.lineage) || has(self.backup)'
-            - message: 'encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account'
-              rule: '!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) || self.backup.serviceAccountName == self.encryption.serviceAccountName'
+            - message: "audit.destination: store needs spec.backup"
+              rule: "!has(self.audit) || !has(self.audit.destination) || self.audit.destination != 'store' || has(self.backup)"
+            - message: "lineage: needs spec.backup"
+              rule: "!has(self.lineage) || has(self.backup)"
+            - message: "encryption.serviceAccountName: must equal backup.serviceAccountName, because a pod has one service account"
+              rule: "!has(self.backup) || !has(self.backup.serviceAccountName) || !has(self.encryption) || !has(self.encryption.serviceAccountName) || self.backup.serviceAccountName == self.encryption.serviceAccountName"
           status:
             default:
               observedGeneration: -1
@@ -1302,10 +1302,10 @@ spec:
                       description: One word for the reason, for programs.
                       type: string
                     status:
-                      description: '`True`, `False` or `Unknown`.'
+                      description: "`True`, `False` or `Unknown`."
                       enum:
-                      - 'True'
-                      - 'False'
+                      - "True"
+                      - "False"
                       - Unknown
                       type: string
                     type:
@@ -1339,7 +1339,7 @@ spec:
                       description: The namespace.
                       type: string
                     problem:
-                      description: 'Why the guest is not admitted. Absent: it is.'
+                      description: "Why the guest is not admitted. Absent: it is."
                       type: string
                     tablePrefix:
                       description: The prefix that the operator has checked.
@@ -1369,13 +1369,13 @@ spec:
                     description: A `spec.restore` that an earlier cluster has carried out already.
                     properties:
                       location:
-                        description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                        description: "URL of the lost cluster's folder: its destination, and the id that its `status.clusterId` had."
                         maxLength: 1024
                         minLength: 8
                         pattern: ^(s3|gs|az|file)://[^\s]+$
                         type: string
                       restoreDateTime:
-                        description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                        description: "The second to which all tables return. Absent: the latest that they have in common."
                         format: date-time
                         type: string
                     required:
@@ -1417,13 +1417,13 @@ spec:
                     description: The restore that the operator has chosen.
                     properties:
                       location:
-                        description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                        description: "URL of the lost cluster's folder: its destination, and the id that its `status.clusterId` had."
                         maxLength: 1024
                         minLength: 8
                         pattern: ^(s3|gs|az|file)://[^\s]+$
                         type: string
                       restoreDateTime:
-                        description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                        description: "The second to which all tables return. Absent: the latest that they have in common."
                         format: date-time
                         type: string
                     required:
@@ -1462,7 +1462,7 @@ spec:
                     format: date-time
                     type: string
                   step:
-                    description: 'What the nodes are counted for: the reason of the conditions, such as `Starting`, `RollingUpdate` or `AddingNodes`.'
+                    description: "What the nodes are counted for: the reason of the conditions, such as `Starting`, `RollingUpdate` or `AddingNodes`."
                     type: string
                 required:
                 - nodes
@@ -1557,13 +1557,13 @@ spec:
                     description: The `spec.restore` that was carried out. Another one is carried out anew.
                     properties:
                       location:
-                        description: 'URL of the lost cluster''s folder: its destination, and the id that its `status.clusterId` had.'
+                        description: "URL of the lost cluster's folder: its destination, and the id that its `status.clusterId` had."
                         maxLength: 1024
                         minLength: 8
                         pattern: ^(s3|gs|az|file)://[^\s]+$
                         type: string
                       restoreDateTime:
-                        description: 'The second to which all tables return. Absent: the latest that they have in common.'
+                        description: "The second to which all tables return. Absent: the latest that they have in common."
                         format: date-time
                         type: string
                     required:
@@ -1592,7 +1592,7 @@ spec:
                     description: A name in the certificate of every node.
                     type: string
                   stage:
-                    description: '`Offered`: the nodes begin to accept TLS. `Preferred`: clients use it. `Required`: the nodes refuse plain text once they are updated.'
+                    description: "`Offered`: the nodes begin to accept TLS. `Preferred`: clients use it. `Required`: the nodes refuse plain text once they are updated."
                     enum:
                     - Offered
                     - Preferred
@@ -1615,7 +1615,7 @@ spec:
                       description: Why the node is in this state.
                       type: string
                     state:
-                      description: '`Missing`, `NotReady`, `Fenced`, `Bootstrapping`, `NotVoting` or `Unreachable`.'
+                      description: "`Missing`, `NotReady`, `Fenced`, `Bootstrapping`, `NotVoting` or `Unreachable`."
                       type: string
                   required:
                   - name
@@ -1640,13 +1640,13 @@ spec:
         title: StorageCluster
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name: at most 40 characters, so that the names of pods and volumes fit'
+        - message: "metadata.name: at most 40 characters, so that the names of pods and volumes fit"
           rule: self.metadata.name.size() <= 40
-        - message: 'metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it'
+        - message: "metadata.name: must be a DNS label (a-z, 0-9, -), since Services carry it"
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.volume.size
-          message: 'volume.size: a volume cannot shrink; a size that the volumes have not reached can go back to status.volumeSize'
-          rule: '!quantity(self.spec.volume.size).isLessThan(quantity(oldSelf.spec.volume.size)) || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && !quantity(self.spec.volume.size).isLessThan(quantity(oldSelf.status.volumeSize)))'
+          message: "volume.size: a volume cannot shrink; a size that the volumes have not reached can go back to status.volumeSize"
+          rule: "!quantity(self.spec.volume.size).isLessThan(quantity(oldSelf.spec.volume.size)) || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && !quantity(self.spec.volume.size).isLessThan(quantity(oldSelf.status.volumeSize)))"
     served: true
     storage: true
     subresources:

@@ -15,7 +15,7 @@ fn example(clusters: &[(&str, &str)]) -> GlobalObservation {
         )
     };
     GlobalObservation {
-        object: serde_yaml_ng::from_str(include_str!("../../../../examples/global-table.yaml"))
+        object: stator_yaml::from_str(include_str!("../../../../examples/global-table.yaml"))
             .unwrap(),
         global_tables: Vec::new(),
         tables: Vec::new(),

@@ -8,7 +8,7 @@ use crate::plan::absence;
 /// The table of `examples/orders.yaml`.
 pub(crate) fn orders() -> TableSpec {
     let text = include_str!("../../../../examples/orders.yaml");
-    serde_yaml_ng::from_str::<Table>(text).unwrap().spec
+    stator_yaml::from_str::<Table>(text).unwrap().spec
 }
 
 /// The same table in the database.

@@ -25,7 +25,7 @@ pub(crate) fn page(chart: &Path, resources: &[Resource]) -> Result<String> {
         std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
     };
     let values = read("values.yaml")?;
-    let (defaults, comments) = (serde_yaml_ng::from_str(&values)?, comments(&values));
+    let (defaults, comments) = (stator_yaml::from_str(&values)?, comments(&values));
     let fields = schema::fields(&serde_json::from_str(&read("values.schema.json")?)?);
     let mut rows = Vec::new();
     for field in &fields {

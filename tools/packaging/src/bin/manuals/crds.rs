@@ -18,7 +18,7 @@ pub(crate) struct Resource {
 pub(crate) fn resources() -> Result<Vec<Resource>> {
     let manifests = stator_operator::crd::manifests()?;
     let parse = |(name, text): &(String, String)| {
-        resource(&serde_yaml_ng::from_str(text)?).with_context(|| format!("{name} is incomplete"))
+        resource(&stator_yaml::from_str(text)?).with_context(|| format!("{name} is incomplete"))
     };
     manifests.iter().map(parse).collect()
 }
