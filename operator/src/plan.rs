@@ -5,6 +5,7 @@ pub mod access;
 pub mod adoption;
 pub mod autoscaling;
 pub mod backup;
+pub mod blank;
 pub mod budget;
 pub mod certificate;
 pub mod dax_cluster;

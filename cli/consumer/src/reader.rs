@@ -159,6 +159,8 @@ pub struct Record {
     pub sequence_number: String,
     /// `ApproximateCreationDateTime`.
     pub created: Timestamp,
+    /// The same time in microseconds, if the endpoint tells it.
+    pub exact_time: Option<Timestamp>,
     /// The member `dynamodb.Keys`.
     pub keys: Box<RawValue>,
     /// The whole record, as GetRecords sent it.

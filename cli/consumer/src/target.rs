@@ -1,4 +1,4 @@
-//! Where a trigger delivers records: an HTTP service, a receiver of CloudEvents, a Kafka topic, or files.
+//! Where a trigger delivers records: an HTTP service, a receiver of CloudEvents, a Kafka topic, Kinesis, Firehose, or files.
 //!
 //! A target has stored or handled a whole batch when [`Target::deliver`] succeeds. After a failure it may have any part of it.
 
@@ -10,6 +10,7 @@ mod endpoint;
 mod files;
 mod function;
 mod kafka;
+mod kinesis;
 mod parquet;
 mod secret;
 mod store;
@@ -22,11 +23,12 @@ use stator_kit::task::TaskOwner;
 
 pub(crate) use self::change::fingerprint;
 use self::cloud_events::CloudEvents;
-pub use self::config::{FilesConfig, HttpConfig, KafkaConfig, TargetConfig};
+pub use self::config::{FilesConfig, HttpConfig, KafkaConfig, KinesisConfig, TargetConfig};
 use self::endpoint::Endpoint;
 use self::files::Files;
 use self::function::Function;
 use self::kafka::Kafka;
+use self::kinesis::{Api, Kinesis};
 use self::parquet::Parquet;
 pub use self::parquet::parquet_notes;
 pub use self::store::Store;
@@ -97,6 +99,7 @@ enum Kind {
     Http(Function),
     CloudEvents(CloudEvents),
     Kafka(Kafka),
+    Kinesis(Kinesis),
     Files(Files),
     Parquet(Box<Parquet>),
 }
@@ -117,6 +120,14 @@ impl Target {
             }
             TargetConfig::Kafka(config) => {
                 Kind::Kafka(Kafka::open(config, source, tasks).await.context("Kafka target")?)
+            }
+            TargetConfig::Kinesis(config) => {
+                let stream = Kinesis::open(Api::Kinesis, config, source, tasks);
+                Kind::Kinesis(Box::pin(stream).await.context("Kinesis target")?)
+            }
+            TargetConfig::Firehose(config) => {
+                let stream = Kinesis::open(Api::Firehose, config, source, tasks);
+                Kind::Kinesis(Box::pin(stream).await.context("Firehose target")?)
             }
             TargetConfig::Files(config) => {
                 Kind::Files(Files::open(config, source, tasks).await.context("Files target")?)
@@ -160,6 +171,7 @@ impl Target {
             Kind::Http(function) => return Ok(function.invoke(batch.event).await?),
             Kind::CloudEvents(receiver) => receiver.deliver(batch.records).await?,
             Kind::Kafka(topic) => Box::pin(topic.deliver(batch.records)).await?,
+            Kind::Kinesis(stream) => Box::pin(stream.deliver(batch.records)).await?,
             Kind::Files(files) => files.deliver(batch.shard_id, batch.records).await?,
             Kind::Parquet(files) => Box::pin(files.deliver(&batch))
                 .await
@@ -178,7 +190,7 @@ impl Target {
         let outcome = match &self.0 {
             Kind::Http(function) => function.invoke(event).await.map(drop),
             Kind::CloudEvents(receiver) => receiver.deliver_empty_batch().await,
-            Kind::Kafka(_) | Kind::Files(_) | Kind::Parquet(_) => Ok(()),
+            Kind::Kafka(_) | Kind::Kinesis(_) | Kind::Files(_) | Kind::Parquet(_) => Ok(()),
         };
         match outcome {
             Ok(()) | Err(Failure::Rejected(_)) => Ok(()),
@@ -209,6 +221,7 @@ impl Target {
             Kind::Http(function) => function.invoke(message).await.map(drop),
             Kind::CloudEvents(receiver) => receiver.deliver_failure(shard_id, &message).await,
             Kind::Kafka(topic) => Box::pin(topic.deliver_failure(shard_id, message)).await,
+            Kind::Kinesis(stream) => Box::pin(stream.deliver_failure(shard_id, message)).await,
             Kind::Files(files) => files.deliver_failure(shard_id, message).await,
             Kind::Parquet(_) => {
                 Err(Failure::Unavailable("Parquet files take no failures".to_owned()))

@@ -331,6 +331,7 @@ fn sample_record(number: u64, key: u64, second: i64) -> Record {
     Record {
         sequence_number: number.to_string(),
         created: Timestamp::from_second(second).unwrap(),
+        exact_time: None,
         keys: to_raw_value(&keys).unwrap(),
         json: to_raw_value(&json).unwrap(),
     }

@@ -17,7 +17,7 @@ use crate::{
     names::WorkerNames,
     observe::GetNamed as _,
     plan::{
-        Health,
+        Health, blank,
         dependent::waiting_for,
         table::ClusterState,
         worker::{
@@ -72,10 +72,11 @@ async fn converge(workers: &Workers<'_, RestGateway>) -> Result<Health, Reconcil
     let spec = &workers.object.spec;
     let tables: Vec<Table> =
         workers.context.kubernetes.list(&workers.names.namespace, None).await?;
-    let (name, mut config) = match configure(spec, &tables) {
-        Ok(configured) => configured,
-        Err(health) => return Ok(health),
-    };
+    let (name, mut config) =
+        match blank::check_gateway(workers.object).and_then(|()| configure(spec, &tables)) {
+            Ok(configured) => configured,
+            Err(health) => return Ok(health),
+        };
     let Some(cluster) = workers.cluster(name).await? else {
         return Ok(without_cluster(name));
     };

@@ -15,7 +15,7 @@ use crate::{
     names::WorkerNames,
     observe::GetNamed as _,
     plan::{
-        Health,
+        Health, blank,
         worker::{
             Observation,
             trigger::{ENTRY, plan, readable_table},
@@ -90,7 +90,7 @@ async fn run(
 ) -> Result<Observation, ReconcileError> {
     let trigger = workers.object;
     let admitted = workers.secrets(&secrets(trigger)).await?;
-    match admitted.and_then(|_| readable_table(trigger, table)) {
+    match blank::check_trigger(trigger).and(admitted).and_then(|_| readable_table(trigger, table)) {
         Ok(Table { spec, .. }) => {
             let workload = |cluster: &StorageCluster| workload(trigger, &spec.table_name, cluster);
             Box::pin(workers.run(spec.storage_cluster(), workload, None, ENTRY)).await

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{
+    blank::{Blankable, present},
     condition::{Condition, any_object},
     scheduling::Scheduling,
 };
@@ -86,10 +87,10 @@ pub struct RestRoute {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("additionalProperties" = {"type": "string", "enum": ["S", "N", "B", "SS", "NS", "BS", "BOOL", "L", "M"]}))]
     pub types: BTreeMap<String, String>,
-    /// The only attributes beside the key that the route shows and changes. Absent: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 99), inner(length(min = 1, max = 255)), extend("x-kubernetes-list-type" = "set"))]
-    pub attributes: Option<Vec<String>>,
+    /// The only attributes beside the key that the route shows and changes. Absent: all. Without a value, the gateway is refused.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 99), inner(length(min = 1, max = 255)), extend("x-kubernetes-list-type" = "set", "x-stator-keeps-null" = true))]
+    pub attributes: Blankable<Vec<String>>,
 }
 
 /// Observed state of the gateway.

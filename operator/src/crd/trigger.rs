@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{
+    blank::{Blankable, present},
     condition::{Condition, any_object},
     scheduling::Scheduling,
     trigger_target::Target,
@@ -70,9 +71,10 @@ pub struct TriggerSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 300))]
     pub maximum_batching_window_in_seconds: Option<i32>,
-    /// Which records the target gets. Absent: all.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub filter_criteria: Option<FilterCriteria>,
+    /// Which records the target gets. Absent: all. Without a value, the trigger is refused.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-stator-keeps-null" = true))]
+    pub filter_criteria: Blankable<FilterCriteria>,
     /// Concurrent batches for each shard. The changes of one item stay in order. Absent: 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10))]

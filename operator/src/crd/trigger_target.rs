@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// Exactly one target. Each Secret that it names needs the label `stator.dev/worker-secret: "true"`.
 #[derive(KubeSchema, Clone, Debug, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.files)].filter(f, f).size() == 1")
-    .message("exactly one of http, cloudEvents, kafka and files must be given"))]
+#[x_kube(validation = Rule::new("[has(self.http), has(self.cloudEvents), has(self.kafka), has(self.kinesis), has(self.firehose), has(self.files)].filter(f, f).size() == 1")
+    .message("exactly one of http, cloudEvents, kafka, kinesis, firehose and files must be given"))]
 #[serde(rename_all = "camelCase")]
 pub struct Target {
     /// Posts each batch as Lambda's event.
@@ -19,6 +19,12 @@ pub struct Target {
     /// Produces the records to a topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kafka: Option<KafkaTarget>,
+    /// Puts the records of DynamoDB's Kinesis destinations into a Kinesis data stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kinesis: Option<KinesisTarget>,
+    /// Puts the same records into a Firehose stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub firehose: Option<KinesisTarget>,
     /// Writes the records to an object store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<FilesTarget>,
@@ -66,6 +72,40 @@ pub struct KafkaTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub credentials_secret_name: Option<String>,
+}
+
+/// A stream of Kinesis or Firehose.
+#[derive(KubeSchema, Clone, Debug, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("has(self.region) || self.stream.startsWith('arn:')").message("region must be given, unless stream is an ARN"))]
+#[serde(rename_all = "camelCase")]
+pub struct KinesisTarget {
+    /// Name or ARN of the stream.
+    #[schemars(
+        length(max = 512),
+        regex(
+            pattern = r"^(arn:[a-z-]+:(kinesis|firehose):[-a-z0-9]+:[0-9]+:[a-z]+/)?[a-zA-Z0-9_.-]+$"
+        )
+    )]
+    pub stream: String,
+    /// Region of the stream. Absent: that of its ARN.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub region: Option<String>,
+    /// URL of the service, if it is not Amazon's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024), regex(pattern = r"^https?://[^\s]+$"))]
+    pub endpoint: Option<String>,
+    /// A Secret with `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`.
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
+    pub credentials_secret_name: String,
+    /// A Secret with `ca.crt`, and optionally `tls.crt` and `tls.key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
+    pub tls_secret_name: Option<String>,
+    /// The unit of the records' times. Absent: `MILLISECOND`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("enum" = ["MILLISECOND", "MICROSECOND"]))]
+    pub approximate_creation_date_time_precision: Option<String>,
 }
 
 /// A folder of an object store.

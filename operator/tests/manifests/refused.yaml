@@ -733,7 +733,7 @@ kind: Trigger
 metadata:
   name: two-targets
   annotations:
-    stator.dev/expected: "exactly one of http, cloudEvents, kafka and files"
+    stator.dev/expected: "exactly one of http, cloudEvents, kafka, kinesis, firehose and files"
 spec:
   table: orders
   target: {http: {url: "http://app"}, cloudEvents: {url: "http://app"}}

@@ -26,7 +26,8 @@ use super::streams::{find_stream, no_such_stream};
 /// A stopping node waits for the calls in flight.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Stator's extension of GetRecords: the call waits for a record, and its answer tells the retention (ADR 0045).
+/// Stator's extension of GetRecords: the call waits for a record, and its answer tells the retention and the exact
+/// times of the records (ADR 0045).
 #[derive(Deserialize)]
 struct LongPoll {
     #[serde(rename = "StatorWaitMillis")]
@@ -74,11 +75,11 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         }
     };
     gate.note_wait(changes.waited());
-    let records = page
+    let (records, created_micros): (Vec<_>, Vec<_>) = page
         .records
         .iter()
         .map(|(position, stored)| record(&call, &source, place.partition_id, *position, stored))
-        .collect::<Result<Vec<_>, CodecError>>()
+        .collect::<Result<_, CodecError>>()
         .map_err(|problem| {
             tracing::error!(%problem, "a stream record cannot be read");
             ApiError::internal("a stream record cannot be read")
@@ -100,7 +101,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         // Replaces the closing brace.
         answer.pop();
         let seconds = streams.retention().as_secs();
-        answer.extend(format!(r#","StatorRetentionSeconds":{seconds}}}"#).bytes());
+        answer.extend(format!(r#","StatorRetentionSeconds":{seconds}"#).bytes());
+        let micros = serde_json::Value::from(created_micros);
+        answer.extend(format!(r#","StatorCreatedMicros":{micros}}}"#).bytes());
     }
     let answer = Bytes::from(answer);
     call.database.throughput.count_returned_records(
@@ -135,13 +138,15 @@ fn note_reader(
 
 /// Decodes a stored stream record into the form that `GetRecords` returns.
 /// The event id is a hash of the stream, partition and position, so every read of the record gets the same id.
+///
+/// Also returns its time in microseconds since 1970. The digits below a millisecond count the writes within it, and so keep their order.
 fn record(
     call: &Call<'_>,
     source: &StreamSource,
     partition_id: u64,
     position: ChangePosition,
     stored: &[u8],
-) -> Result<Record, CodecError> {
+) -> Result<(Record, u64), CodecError> {
     let stored = StreamRecord::decode(stored)?;
     let image = |bytes: &Option<Bytes>| -> Result<Option<Item>, CodecError> {
         bytes.as_deref().map(decode_attributes).transpose()
@@ -151,7 +156,8 @@ fn record(
         "{}/{}/{partition_id}/{sequence_number}",
         source.storage_id.0, source.row.enabled_millis
     );
-    Ok(Record {
+    let time = Hlc(stored.hlc);
+    let record = Record {
         event_id: format!("{:032x}", xxh3_128(identity.as_bytes())),
         event_name: match stored.event {
             StreamEvent::Insert => RecordEvent::Insert,
@@ -159,7 +165,7 @@ fn record(
             StreamEvent::Remove => RecordEvent::Remove,
         },
         aws_region: call.database.cluster.region().to_owned(),
-        approximate_creation_date_time: Hlc(stored.hlc).millis() / 1_000,
+        approximate_creation_date_time: time.millis() / 1_000,
         keys: decode_attributes(&stored.keys)?,
         new_image: image(&stored.new_image)?,
         old_image: image(&stored.old_image)?,
@@ -167,5 +173,6 @@ fn record(
         size_bytes: stored.size_bytes,
         stream_view_type: source.row.view.into(),
         by_expiry: stored.is_expiry,
-    })
+    };
+    Ok((record, time.millis() * 1_000 + time.counter().min(999)))
 }

@@ -246,6 +246,7 @@ mod tests {
         Record {
             sequence_number: "1".to_owned(),
             created: Timestamp::UNIX_EPOCH,
+            exact_time: None,
             keys: to_raw_value(&json!({"id": {"N": id}})).unwrap(),
             json: to_raw_value(event).unwrap(),
         }

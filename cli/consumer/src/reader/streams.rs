@@ -245,13 +245,20 @@ impl Stream {
             records: Vec<Box<RawValue>>,
             next_shard_iterator: Option<String>,
             stator_retention_seconds: Option<u64>,
+            #[serde(default)]
+            stator_created_micros: Vec<i64>,
         }
         let wait = if may_wait { WAIT_MILLIS } else { 0 };
         let request = json!({"ShardIterator": iterator, "Limit": 1_000, "StatorWaitMillis": wait});
         let answer: Answer = self.call_once("GetRecords", &request).await?;
         let retention = answer.stator_retention_seconds.map(Duration::from_secs);
         self.learn(|known| (known.has_sent_page, known.retention) = (true, retention));
-        let records: Option<_> = answer.records.into_iter().map(record).collect();
+        let mut micros = answer.stator_created_micros.into_iter();
+        let timed = |json| {
+            let exact_time = micros.next().and_then(|it| Timestamp::from_microsecond(it).ok());
+            Some(Record { exact_time, ..record(json)? })
+        };
+        let records: Option<_> = answer.records.into_iter().map(timed).collect();
         Ok(Page {
             records: records.ok_or_else(|| self.invalid("GetRecords"))?,
             next_iterator: answer.next_shard_iterator,
@@ -321,6 +328,7 @@ fn record(json: Box<RawValue>) -> Option<Record> {
     Some(Record {
         sequence_number,
         created: timestamp(&approximate_creation_date_time)?,
+        exact_time: None,
         keys,
         json,
     })

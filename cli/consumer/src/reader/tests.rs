@@ -242,6 +242,7 @@ fn a_shard_has_caught_up_when_the_records_before_its_tip_are_done() {
     let record = |(number, created): (&str, i64)| Record {
         sequence_number: number.to_owned(),
         created: second(created),
+        exact_time: None,
         keys: RawValue::NULL.to_owned(),
         json: RawValue::NULL.to_owned(),
     };

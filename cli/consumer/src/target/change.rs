@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest;
+use bytes::Bytes;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -66,6 +67,13 @@ pub(crate) fn fingerprint<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Stri
     let hash = context.finish();
     let first = hash.as_ref().first_chunk().copied().unwrap_or_default();
     format!("{:032x}", u128::from_be_bytes(first))
+}
+
+/// Returns the message about a batch that was given up, without its records. `None` if it has none.
+pub(super) fn without_payload(message: &[u8]) -> Option<Bytes> {
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(message).ok()?;
+    members.remove("payload")?;
+    serde_json::to_vec(&members).ok().map(Bytes::from)
 }
 
 /// It leaves out the parser's message, which may quote a value.

@@ -18,6 +18,10 @@ pub enum TargetConfig {
     CloudEvents(HttpConfig),
     /// A Kafka topic.
     Kafka(KafkaConfig),
+    /// A Kinesis data stream.
+    Kinesis(KinesisConfig),
+    /// A Firehose stream.
+    Firehose(KinesisConfig),
     /// Files in an object store or a local folder.
     Files(FilesConfig),
 }
@@ -42,6 +46,19 @@ pub struct KafkaConfig {
     pub(super) tls: Option<bool>,
     pub(super) tls_dir: Option<PathBuf>,
     pub(super) credentials_dir: Option<PathBuf>,
+}
+
+/// The stream and credentials of a Kinesis or Firehose target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "PascalCase")]
+pub struct KinesisConfig {
+    /// A name or an ARN.
+    pub(super) stream: String,
+    pub(super) region: Option<String>,
+    pub(super) endpoint: Option<Url>,
+    pub(super) credentials_dir: Option<PathBuf>,
+    pub(super) tls_dir: Option<PathBuf>,
+    pub(super) approximate_creation_date_time_precision: Option<String>,
 }
 
 /// The location and credentials of a target that writes files.
@@ -99,11 +116,17 @@ impl FilesConfig {
 pub(super) struct Url(pub(super) String);
 
 impl TargetConfig {
-    /// The target with default settings for a URL, or for the ARN of a bucket.
+    /// The target with default settings for a URL, or for the ARN of a bucket, a Kinesis stream or a Firehose stream.
     ///
     /// # Errors
     /// The text is neither.
     pub fn of_url(url: &str) -> Result<Self> {
+        let stream = || KinesisConfig { stream: url.to_owned(), ..KinesisConfig::default() };
+        match url.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(1)) {
+            Some("kinesis") => return Ok(Self::Kinesis(stream())),
+            Some("firehose") => return Ok(Self::Firehose(stream())),
+            _ => {}
+        }
         let bucket = url.strip_prefix("arn:aws:s3:::");
         let url = Url(bucket.map_or_else(|| url.to_owned(), |bucket| format!("s3://{bucket}")));
         match url.0.split_once("://").map(|(scheme, _)| scheme) {
@@ -112,9 +135,28 @@ impl TargetConfig {
                 Ok(Self::Files(FilesConfig { url, ..FilesConfig::default() }))
             }
             _ => bail!(
-                "a target begins with http://, https://, s3://, gs://, az://, file:// or arn:aws:s3:::"
+                "a target begins with http://, https://, s3://, gs://, az://, file://, or is the ARN of S3, Kinesis or Firehose"
             ),
         }
+    }
+
+    /// Returns the name of the target's kind in the settings.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Http(_) => "Http",
+            Self::CloudEvents(_) => "CloudEvents",
+            Self::Kafka(_) => "Kafka",
+            Self::Kinesis(_) => "Kinesis",
+            Self::Firehose(_) => "Firehose",
+            Self::Files(_) => "Files",
+        }
+    }
+
+    /// Whether the target gets the records of a Kinesis destination.
+    #[must_use]
+    pub fn is_kinesis(&self) -> bool {
+        matches!(self, Self::Kinesis(_) | Self::Firehose(_))
     }
 
     /// Whether the target's answer is that of a Lambda function.
@@ -139,6 +181,10 @@ impl TargetConfig {
             Self::CloudEvents(config) => json!(["CloudEvents", config.url.0]),
             Self::Kafka(KafkaConfig { brokers, topic, .. }) => {
                 json!(["Kafka", BTreeSet::from_iter(brokers), topic])
+            }
+            Self::Kinesis(config) | Self::Firehose(config) => {
+                let endpoint = config.endpoint.as_ref().map(|url| &url.0);
+                json!([self.kind(), config.stream, config.region, endpoint])
             }
             Self::Files(FilesConfig { url, endpoint, .. }) => {
                 let kind = if self.parquet().is_some() { "Parquet" } else { "Files" };
@@ -168,6 +214,8 @@ mod tests {
         check("https://a/b", json!({"Http": {"Url": "https://a/b"}}));
         check("file:///a", json!({"Files": {"Url": "file:///a"}}));
         check("arn:aws:s3:::bucket", json!({"Files": {"Url": "s3://bucket"}}));
+        let stream = "arn:aws:kinesis:eu-west-1:1:stream/a";
+        check(stream, json!({"Kinesis": {"Stream": stream}}));
         assert!(TargetConfig::of_url("arn:aws:sqs:eu-west-1:1:queue").is_err());
     }
 

@@ -10,7 +10,6 @@ mod messages;
 mod response;
 mod sasl;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -19,14 +18,13 @@ use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::records::NO_TIMESTAMP;
-use serde_json::value::RawValue;
 use stator_kit::task::TaskOwner;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 use self::cluster::Cluster;
 use self::messages::{Message, Request};
-use super::change::item_key;
+use super::change::{item_key, without_payload};
 use super::{Failure, KafkaConfig, Source};
 use crate::reader::Record;
 
@@ -171,12 +169,6 @@ impl Kafka {
         }
         outcome
     }
-}
-
-fn without_payload(message: &[u8]) -> Option<Bytes> {
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(message).ok()?;
-    members.remove("payload")?;
-    serde_json::to_vec(&members).ok().map(Bytes::from)
 }
 
 fn unavailable(error: &anyhow::Error) -> Failure {

@@ -61,6 +61,7 @@ pub(super) fn record(number: i64, key: &str) -> Record {
     Record {
         sequence_number: number.to_string(),
         created: Timestamp::from_second(first.as_second() + number).unwrap(),
+        exact_time: None,
         keys: to_raw_value(&keys).unwrap(),
         json: RawValue::from_string(format!("{json:#}")).unwrap(),
     }

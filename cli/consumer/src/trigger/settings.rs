@@ -127,6 +127,10 @@ impl Settings {
         let Some(request) = noted(read::<Request>(&request.into()), &mut problems) else {
             bail!(problems.join("; "));
         };
+        if members.get("FilterCriteria").is_some_and(Value::is_null) {
+            problems
+                .push("FilterCriteria has no value: remove it to deliver all records".to_owned());
+        }
         problems.extend(request.unknown.keys().map(|name| format!("unknown field `{name}`")));
         let target = request.target.clone().context(
             r#"Target is missing: for a handler, write "Target": {"Http": {"Url": "http://…"}}"#,
@@ -174,6 +178,11 @@ impl Settings {
     #[must_use]
     pub fn warnings(&self, table: &Value) -> Vec<String> {
         let mut warnings = self.filter.warnings(table);
+        let view = table.pointer("/StreamSpecification/StreamViewType").and_then(Value::as_str);
+        if self.target.is_kinesis() && view.is_some_and(|view| view != "NEW_AND_OLD_IMAGES") {
+            let text = "DynamoDB's records in Kinesis have both images, but the table's stream is not NEW_AND_OLD_IMAGES";
+            warnings.push(text.to_owned());
+        }
         if !self.without_effect.is_empty() {
             warnings
                 .push(format!("these settings have no effect: {}", self.without_effect.join(", ")));

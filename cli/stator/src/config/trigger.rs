@@ -137,7 +137,7 @@ pub struct TriggerSettingsOptions {
     /// The table whose changes are delivered.
     #[arg(long, short, required_unless_present_any = ["config", "config_json"])]
     pub table: Option<String>,
-    /// The handler's URL, or an s3://, gs://, az:// or file:// URL for files.
+    /// The handler's URL, an s3://, gs://, az:// or file:// URL for files, or the ARN of a Kinesis or Firehose stream.
     #[arg(long, required_unless_present_any = ["config", "config_json"])]
     pub url: Option<String>,
     /// Keep a copy of the table, and its changes, as Parquet files at --url.

@@ -42,18 +42,19 @@ pub(super) async fn read(options: TriggerSettingsOptions, tasks: &TaskOwner) -> 
         set("EventSourceArn", Value::Null);
     }
     if let Some(url) = url {
-        let is_function = TargetConfig::of_url(&url).context("invalid --url")?.is_function();
-        let kind = if is_function { "Http" } else { "Files" };
+        let target = TargetConfig::of_url(&url).context("invalid --url")?;
         ensure!(
-            !(parquet && is_function),
+            !parquet || matches!(target, TargetConfig::Files(_)),
             "--parquet needs a --url with s3://, gs://, az:// or file://"
         );
         let config = if parquet {
             json!({"Url": url, "Format": "PARQUET", "RetireAfterSeconds": retire_after_seconds})
+        } else if target.is_kinesis() {
+            json!({"Stream": url})
         } else {
             json!({"Url": url})
         };
-        set("Target", json!({kind: config}));
+        set("Target", json!({target.kind(): config}));
     }
     if let Some(batch_size) = batch_size {
         set("BatchSize", json!(batch_size));

@@ -65,6 +65,12 @@ impl UnbuiltRequest {
                 "Table is not in a valid state to enable Kinesis Streaming Destination: \
                  KinesisStreamingDestination must be ACTIVE to perform DISABLE operation.",
             )),
+            Operation::EnableKinesisStreamingDestination
+            | Operation::UpdateKinesisStreamingDestination => Err(ApiError::validation(format!(
+                "The operation {} is not supported by this version. A trigger with a Kinesis target sends the same \
+                 records: see `stator trigger run --help`, or the resource Trigger on Kubernetes",
+                self.operation
+            ))),
             _ => Err(self.operation.not_supported()),
         }
     }

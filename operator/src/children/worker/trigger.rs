@@ -76,6 +76,9 @@ fn translate(value: Value, path: &str, secrets: &mut Vec<SecretUse>) -> Value {
         let members: &[&str] = match purpose {
             "tls" => &["ca.crt"],
             "credentials" if path.ends_with(".kafka") => &["username", "password"],
+            "credentials" if path.ends_with(".kinesis") || path.ends_with(".firehose") => {
+                &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]
+            }
             _ => &[],
         };
         let delivery = Delivery::Volume(volume);

@@ -105,6 +105,7 @@ fn completed(route: &RestRoute, table: &TableSpec) -> Result<Value, &'static str
     }
     let key = Vec::from_iter(key.iter().map(|element| &element.attribute_name));
     let RestRoute { path, index, methods, attributes, .. } = route;
+    let attributes = attributes.clone().map(Option::unwrap_or_default);
     let is_shown = |name: &String| attributes.as_ref().is_none_or(|listed| listed.contains(name));
     types.retain(|name, _| key.contains(&name) || is_shown(name));
     let mut config = json!({"path": path, "table": table.table_name, "index": index, "key": key, "methods": methods, "types": types});

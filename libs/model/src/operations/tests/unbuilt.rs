@@ -200,5 +200,9 @@ fn the_table_must_be_there() {
     let operation = Operation::EnableKinesisStreamingDestination;
     let request = UnbuiltRequest::parse(operation, body.as_bytes()).unwrap();
     assert_eq!(request.table(), Some("nopes"));
-    assert_eq!(request.answer(), Err(operation.not_supported()));
+    let message = request.answer().unwrap_err().message.unwrap();
+    assert!(
+        message.contains("not supported by this version. A trigger with a Kinesis"),
+        "{message}"
+    );
 }
