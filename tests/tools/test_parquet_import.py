@@ -16,6 +16,7 @@ import duckdb
 import pandas
 import polars
 import pyarrow as pa
+import pyarrow.dataset
 import pyarrow.parquet as pq
 import pytest
 from target_support import Json, Table
@@ -24,6 +25,7 @@ from test_parquet import items_of
 pytestmark = pytest.mark.extended
 
 NOON = datetime.datetime(2026, 3, 1, 12)
+A_TENTH_LATER = NOON.replace(microsecond=100_000)
 PLACES = {"ms": "milliseconds", "us": "microseconds"}
 LEAVES: dict[pa.DataType, Callable[[random.Random], object]] = {
     pa.bool_(): lambda it: it.random() < 0.5,
@@ -158,10 +160,68 @@ def test_timestamps_in_keys_sort_by_time_and_keep_their_microseconds(node: str, 
 
     other = Table(node)
     other.put("something else", 1)
-    assert "--timestamps short" in other.stator("import", other.name, file).err
+    other.stator("import", other.name, file)
+    assert set(items_of(other)) == {"something else", *fixed}
     nanos = pa.table({"pk": pa.array([1_000, 1_001], pa.timestamp("ns"))})
     pq.write_table(nanos, file, use_deprecated_int96_timestamps=True)
     assert sorted(imported(node, file)[0]) == [f"1970-01-01T00:00:00.00000100{it}Z" for it in "01"]
+
+
+def time_file(folder: Path, unit: str, time: datetime.datetime = A_TENTH_LATER) -> Path:
+    file = folder / f"{unit}.parquet"
+    pq.write_table(pa.table({"pk": pa.array([time], pa.timestamp(unit, "UTC")), "unit": [unit]}), file)
+    return file
+
+
+@pytest.mark.parametrize(("first", "fraction"), [("ms", "100"), ("us", "100000"), ("ns", "100000000")])
+def test_one_time_is_one_key_in_every_unit_and_in_a_folder_s_name(
+    node: str, tmp_path: Path, first: str, fraction: str
+) -> None:
+    table, files = Table(node), {unit: time_file(tmp_path, unit) for unit in ("ms", "us", "ns")}
+    pq.write_to_dataset(pq.read_table(files["ms"]), tmp_path / "arrow", partition_cols=["pk"])
+    for source in (files[first], *files.values(), tmp_path / "arrow"):
+        table.stator("import", table.name, source)
+    assert list(items_of(table)) == [f"2026-03-01T12:00:00.{fraction}Z"]
+
+    together = Table(node)
+    together.stator("import", together.name, tmp_path / "arrow", files[first])
+    assert list(items_of(together)) == [f"2026-03-01T12:00:00.{fraction}Z"]
+
+
+def test_finer_times_stop_the_import_and_the_named_flag_doubles_no_item(node: str, tmp_path: Path) -> None:
+    table, finer = Table(node), time_file(tmp_path, "ns", NOON.replace(microsecond=100_123))
+    table.stator("import", table.name, time_file(tmp_path, "ms"))
+    files = [time_file(tmp_path, "us"), finer]
+    assert "Add --timestamps 3 " in table.stator("import", table.name, *files, code=1).err
+    assert [item["unit"] for item in items_of(table).values()] == ["ms"]
+    table.stator("import", table.name, *files, "--timestamps=3")
+    assert set(items_of(table)) == {"2026-03-01T12:00:00.100Z", "2026-03-01T12:00:00.100123Z"}
+
+
+def test_a_folder_that_gives_no_attribute_is_named(node: str, tmp_path: Path) -> None:
+    rows = pa.Table.from_pandas(pandas.DataFrame({"pk": ["a", "b"], "country": ["DE", "FR"]}))
+    pyarrow.dataset.write_dataset(rows, tmp_path / "shops", format="parquet", partitioning=["country"])
+    items, said = imported(node, tmp_path / "shops")
+    assert items == {"a": {"pk": "a"}, "b": {"pk": "b"}}
+    assert "not called NAME=VALUE gives no attribute" in said and '"country" of a pandas frame' in said
+
+
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet"])
+def test_a_folder_s_name_means_the_same_in_every_format(node: str, tmp_path: Path, kind: str) -> None:
+    folder = tmp_path / "shops"
+    rows = "SELECT 'a' AS pk, 'x' AS name, '01067' AS zip, 2026 AS year, TIMESTAMP '1970-01-01 00:01:00.5' AS seen"
+    duckdb.sql(f"COPY ({rows}) TO '{folder}' (FORMAT {kind}, PARTITION_BY (zip, year, seen))")
+    items, said = imported(node, folder, "--types=year=N,seen=N")
+    assert items == {"a": {"pk": "a", "name": "x", "zip": "01067", "year": 2026, "seen": 60.5}}
+    assert "zip=N" not in said
+    assert '"zip" is left out' in imported(node, next(folder.rglob(f"*.{kind}")))[1]
+    duckdb.sql(f"COPY ({rows}) TO '{tmp_path / 'by-key'}' (FORMAT {kind}, PARTITION_BY pk)")
+    assert list(imported(node, tmp_path / "by-key")[0]) == ["a"]
+
+
+def test_a_column_of_integers_fills_a_string_key_as_in_csv(node: str, tmp_path: Path) -> None:
+    pq.write_table(pa.table({"pk": [7], "zip": [1067], "n": [1]}), file := tmp_path / "a.parquet")
+    assert imported(node, file, "--types=zip=S")[0] == {"7": {"pk": "7", "zip": "1067", "n": 1}}
 
 
 @pytest.mark.parametrize("writer", ["pyarrow", "duckdb", "polars"])

@@ -13,7 +13,7 @@ mod tests;
 mod write;
 
 pub use self::infer::{Census, Coverage};
-pub use self::read::{MAGIC, ReadOptions, Rows, Spelling};
+pub use self::read::{MAGIC, ReadOptions, Rows, Spelling, TimeKey};
 pub use self::schema::{ColumnType, Schema};
 pub use self::sql::Dataset;
 pub use self::write::{Event, Layout, Writer};

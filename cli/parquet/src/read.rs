@@ -14,7 +14,7 @@ mod time;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parquet::file::reader::{ChunkReader, FileReader, SerializedFileReader};
 use stator_exchange::{RowBudget, TooLarge, parse_plain_value, parse_typed_item};
-use stator_model::{AttributeValue, Item};
+use stator_model::{AttributeValue, Item, ScalarType};
 
 use self::leaf::Leaf;
 use self::meaning::{Meaning, number};
@@ -33,12 +33,23 @@ const DAMAGED: &str = "the file is damaged";
 pub struct ReadOptions {
     /// The types of attributes whose columns have strings or times. Names that a file lacks are ignored.
     pub types: Vec<(String, stator_exchange::ColumnType)>,
-    /// The key attributes of the table and its indexes. Their columns are never left out.
-    pub keys: Vec<String>,
+    /// The key attributes of the table and its indexes. Their columns are never left out, and numbers and strings get their type.
+    pub keys: Vec<(String, ScalarType)>,
     /// How timestamps are written.
     pub spelling: Spelling,
     /// Whether NaN counts as NULL. Otherwise it makes its row bad.
     pub nan_as_null: bool,
+}
+
+/// A key attribute whose column has timestamps or times of day.
+#[derive(Debug)]
+pub struct TimeKey {
+    /// The name of the attribute.
+    pub attribute: String,
+    /// The decimal places of the column's unit.
+    pub places: usize,
+    /// The most decimal places that a value has without its trailing zeros.
+    pub needed: usize,
 }
 
 /// The rows of a file. The outer error ends the file, and the inner one concerns one row.
@@ -94,12 +105,32 @@ impl Rows {
         self.plan.columns.iter().map(|column| column.attribute.as_str()).chain(index)
     }
 
-    /// Returns the attributes whose strings depend on the [`Spelling`], each with its length in the fixed one.
-    pub fn spelled_attributes(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.plan.columns.iter().filter_map(|column| match self.plan.meaning(column)? {
-            Meaning::Time(time) => Some((column.attribute.as_str(), time.fixed_length()?)),
-            _ => None,
-        })
+    /// Returns the columns that a pandas frame had and the file lacks, as when its folders stand for them.
+    pub fn missing_columns(&self) -> &[String] {
+        &self.plan.missing_columns
+    }
+
+    /// Returns the key attributes whose strings are times. It reads their columns.
+    ///
+    /// # Errors
+    /// Such a column is damaged.
+    pub fn time_keys(&self) -> Result<Vec<TimeKey>> {
+        let mut found = Vec::new();
+        for column in &self.plan.columns {
+            let is_key = self.options.keys.iter().any(|(name, _)| *name == column.attribute);
+            let Some(Meaning::Time(time)) = self.plan.meaning(column) else { continue };
+            if !is_key || !time.has_fraction() {
+                continue;
+            }
+            let mut needed = 0;
+            plan::all_values(&*self.file, column.shape.leaves.start, |value| {
+                needed = needed.max(time.needed_places(&value));
+                true
+            })?;
+            let (attribute, places) = (column.attribute.clone(), time.digits as usize);
+            found.push(TimeKey { attribute, places, needed });
+        }
+        Ok(found)
     }
 
     /// Returns the number of the next row in its row group, which it opens if necessary. `None` at
@@ -131,7 +162,13 @@ impl Rows {
         for column in &self.plan.columns {
             let is_null = assembler.is_null(&column.shape).with_context(|| column.place())?;
             let value = assembler.value(&column.shape).with_context(|| column.place())?;
-            let value = assembler.refusal.take().map_or(Ok(value), Err);
+            let value = match (assembler.refusal.take(), value) {
+                (Some(refusal), _) => Err(refusal),
+                (None, AttributeValue::N(number)) if column.is_numeral => {
+                    Ok(AttributeValue::S(number.to_string()))
+                }
+                (None, value) => Ok(value),
+            };
             // The JSON text `null` is a value, and a NaN that counts as NULL is none.
             let is_nan = matches!(
                 (&value, self.plan.meaning(column)),

@@ -9,6 +9,7 @@ mod reader;
 mod report;
 mod rules;
 mod source;
+mod time_keys;
 mod writer;
 
 use std::fs::Metadata;
@@ -79,9 +80,8 @@ pub async fn run(
     for (notice, file) in &sources.notices {
         say(&format!("{file}: {notice}"));
     }
-    if options.timestamps.is_none() {
-        rules::check_spelling(&client, &table.name, &sources.timestamp_keys).await?;
-    }
+    let spellings =
+        time_keys::spellings(&client, &table.name, &sources.time_keys, options.timestamps).await?;
     let ttl_attribute = rules::ttl_attribute(&client, &table.name).await;
     let bar = progress::bytes(sources.total_bytes());
     let report = Arc::new(Report::new(options.rejects.as_deref(), options.skip_rows, bar.clone())?);
@@ -105,7 +105,7 @@ pub async fn run(
         };
         running.push(writer.run(batches));
     }
-    let files = Files { table, ttl_attribute, report: Arc::clone(&report), bar, queues };
+    let files = Files { table, ttl_attribute, spellings, report: Arc::clone(&report), bar, queues };
     let read = tasks.spawn_blocking("read files", move || files.read(sources));
     let (written, read) = futures::join!(join_all(running), read);
     let failure = written.into_iter().find_map(Result::err);

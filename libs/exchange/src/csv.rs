@@ -21,6 +21,8 @@ pub struct CsvOptions {
     pub delimiter: Option<u8>,
     /// The names of the columns. The first line is then an item. If absent, the first line has the names.
     pub header: Option<Vec<String>>,
+    /// The attributes that the caller adds to each row. The file needs no column for them, even if they are keys or have a type.
+    pub supplied: Vec<String>,
     /// Takes a row with fewer values than there are columns, as if the others were empty. Excel leaves out separators behind the last
     /// value of some rows. Without this option such a row is bad, because it may also be one half of a broken line.
     pub short_rows: bool,

@@ -92,6 +92,12 @@ impl WriterSchemas {
         arrow().or_else(pandas).unwrap_or_else(|| Hint::Spark(&self.spark).member(name))
     }
 
+    /// Returns the names under which pandas has stored the columns of its frame.
+    pub(super) fn frame_columns(&self) -> impl Iterator<Item = &str> {
+        let columns = self.pandas.get("columns").and_then(Value::as_array);
+        columns.into_iter().flatten().filter_map(|column| column.get("field_name")?.as_str())
+    }
+
     /// Whether the column has the row labels of a pandas frame whose index has no name.
     pub(super) fn is_unnamed_index(&self, name: &str) -> bool {
         let columns = self.pandas.get("index_columns").and_then(Value::as_array);

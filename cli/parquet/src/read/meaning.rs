@@ -111,9 +111,9 @@ impl Meaning {
         Ok((meaning, None))
     }
 
-    /// Returns the meaning with the type that the user has given the column. `None` if the column cannot have it.
-    pub(super) fn with_type(self, given: GivenType, storage: Storage) -> Option<Self> {
-        let own = match (self, storage) {
+    /// Returns the type that the column's values get by themselves.
+    pub(super) fn own_type(self, storage: Storage) -> GivenType {
+        match (self, storage) {
             (Self::Stored, Storage::BOOLEAN) => GivenType::Bool,
             (Self::Stored, Storage::BYTE_ARRAY | Storage::FIXED_LEN_BYTE_ARRAY) => {
                 GivenType::Scalar(ScalarType::B)
@@ -127,7 +127,11 @@ impl Meaning {
                 _,
             ) => GivenType::Scalar(ScalarType::N),
             _ => GivenType::Scalar(ScalarType::S),
-        };
+        }
+    }
+
+    /// Returns the meaning with the type that the user has given the column. `None` if the column cannot have it.
+    pub(super) fn with_type(self, given: GivenType, storage: Storage) -> Option<Self> {
         match (self, given) {
             (Self::Text | Self::Json, _) => Some(Self::Given(given)),
             (Self::Stored, GivenType::Json) if storage == Storage::BYTE_ARRAY => {
@@ -136,7 +140,7 @@ impl Meaning {
             (Self::Time(time), GivenType::Scalar(ScalarType::N)) => {
                 Some(Self::Time(Time { is_number: true, ..time }))
             }
-            _ => (given == own).then_some(self),
+            _ => (given == self.own_type(storage)).then_some(self),
         }
     }
 

@@ -18,18 +18,25 @@ use super::{DAMAGED, ReadOptions};
 use crate::schema::{ColumnType, METADATA_KEY, REST, Schema};
 use crate::write::EVENT_COLUMNS;
 
+const STRING: GivenType = GivenType::Scalar(ScalarType::S);
+const NUMBER: GivenType = GivenType::Scalar(ScalarType::N);
+
 pub(super) struct Plan {
     pub(super) columns: Vec<Column>,
     /// One for each leaf.
     pub(super) meanings: Vec<Meaning>,
     pub(super) index: Option<RangeIndex>,
     pub(super) notices: Vec<String>,
+    /// The columns that only the metadata of pandas has.
+    pub(super) missing_columns: Vec<String>,
 }
 
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) attribute: String,
     pub(super) shape: Shape,
+    /// Whether its numbers become strings.
+    pub(super) is_numeral: bool,
 }
 
 impl Column {
@@ -55,20 +62,22 @@ impl Plan {
         for field in about.schema().get_fields() {
             let (name, shape) =
                 (field.name(), planner.column(field, schemas.column(field.name()))?);
-            if schemas.is_unnamed_index(name) && !options.keys.iter().any(|key| key == name) {
+            if schemas.is_unnamed_index(name) && !options.keys.iter().any(|(key, _)| key == name) {
                 planner.notices.push(format!("the column {name:?} is left out: it is the index of a pandas frame, and has no name"));
                 continue;
             }
             let attribute = known(name).map_or(name, |column| &column.attribute).to_owned();
-            columns.push(Column { name: name.to_owned(), attribute, shape });
+            columns.push(Column { name: name.to_owned(), attribute, shape, is_numeral: false });
         }
         let Planner { meanings, notices, .. } = planner;
-        let mut plan = Self { columns, meanings, index: None, notices };
+        let is_stored =
+            |name: &&str| about.schema().get_fields().iter().any(|it| it.name() == *name);
+        let missing = schemas.frame_columns().filter(|name| !is_stored(name));
+        let missing_columns = missing.map(str::to_owned).collect();
+        let mut plan = Self { columns, meanings, index: None, notices, missing_columns };
         plan.add_index(file, schemas.range_index());
         if let Some(RangeIndex { name, .. }) = &plan.index {
-            let is_retyped = |(given, kind): &(String, _)| {
-                given == name && *kind != GivenType::Scalar(ScalarType::N)
-            };
+            let is_retyped = |(given, kind): &(String, _)| given == name && *kind != NUMBER;
             ensure!(
                 !options.types.iter().any(is_retyped),
                 "--types cannot change the index {name:?}, which has numbers"
@@ -77,23 +86,33 @@ impl Plan {
         let rest = plan.columns.iter().find(|column| column.name == REST);
         let (is_export, has_annotations) =
             (rest.is_some(), rest.and_then(|it| plan.meaning(it)) == Some(Meaning::Json));
-        for column in &plan.columns {
+        for column in &mut plan.columns {
             let meaning = column.shape.scalar().and_then(|leaf| plan.meanings.get_mut(leaf));
             let given = options.types.iter().rfind(|(name, _)| *name == column.attribute);
             let is_binary = is_binary(file, column);
             let is_own_json = known(&column.name).is_some_and(|it| it.kind == ColumnType::Json);
+            let storage = about.schema_descr().column(column.shape.leaves.start).physical_type();
+            let key = options.keys.iter().find(|(name, _)| *name == column.attribute);
+            let wanted =
+                given.map(|(_, it)| *it).or_else(|| key.map(|(_, it)| GivenType::Scalar(*it)));
             match (meaning, given) {
+                (Some(meaning), _)
+                    if wanted == Some(STRING) && meaning.own_type(storage) == NUMBER =>
+                {
+                    column.is_numeral = true;
+                }
+                (Some(meaning @ Meaning::Text), None) if wanted == Some(NUMBER) => {
+                    *meaning = Meaning::Given(NUMBER);
+                }
                 (Some(meaning @ (Meaning::Json | Meaning::Stored)), _)
                     if column.name == REST && is_binary =>
                 {
                     *meaning = Meaning::Text;
                 }
                 (meaning, Some((name, given))) => {
-                    let storage =
-                        about.schema_descr().column(column.shape.leaves.start).physical_type();
                     let typed = meaning
                         .and_then(|it| it.with_type(*given, storage).map(|typed| *it = typed));
-                    typed.with_context(|| format!("--types cannot change the column {name:?}: it converts strings, and makes seconds (N) of times"))?;
+                    typed.with_context(|| format!("--types cannot change the column {name:?}: it converts strings, makes strings (S) of numbers, and makes seconds (N) of times"))?;
                 }
                 (Some(meaning @ (Meaning::Text | Meaning::Stored)), None)
                     if is_own_json && is_binary =>
@@ -223,7 +242,7 @@ fn has_documents(file: &dyn FileReader, column: &Column) -> Result<bool> {
 }
 
 /// Whether all values of a leaf pass a test. It stops reading at the first that does not.
-fn all_values(
+pub(super) fn all_values(
     file: &dyn FileReader,
     leaf: usize,
     mut test: impl FnMut(Physical) -> bool,

@@ -1,6 +1,6 @@
 //! Dates, times and durations as ISO 8601 strings, or as seconds.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use jiff::SignedDuration;
 use jiff::civil::date;
 use parquet::data_type::Int96;
@@ -48,29 +48,34 @@ impl Time {
         Self { clock, digits, is_number: false }
     }
 
-    /// Returns the length of the column's strings in the fixed spelling. `None` if both spellings are the same.
-    pub(super) fn fixed_length(self) -> Option<usize> {
-        let rest = match self.clock {
-            Clock::Utc | Clock::Int96 => "1970-01-01T00:00:00.Z",
-            Clock::Local => "1970-01-01T00:00:00.",
-            Clock::OfDay => "00:00:00.",
-            Clock::Date | Clock::Duration => return None,
-        };
-        (!self.is_number).then_some(rest.len() + self.digits as usize)
+    /// Whether the column's strings end in the decimal places of a second, so that they have several spellings.
+    pub(super) fn has_fraction(self) -> bool {
+        !self.is_number && !matches!(self.clock, Clock::Date | Clock::Duration)
+    }
+
+    /// Returns how many decimal places a value has without its trailing zeros.
+    pub(super) fn needed_places(self, stored: &Physical) -> usize {
+        self.nanos(stored).map_or(0, |nanos| fraction(nanos, None).len().saturating_sub(1))
+    }
+
+    /// Returns a value in nanoseconds. `None` if no time has its physical type.
+    fn nanos(self, stored: &Physical) -> Option<i128> {
+        let unit_nanos =
+            if self.clock == Clock::Date { NANOS_PER_DAY } else { 10_i128.pow(9 - self.digits) };
+        match stored {
+            Physical::Int32(count) => Some(i128::from(*count) * unit_nanos),
+            Physical::Int64(count) => Some(i128::from(*count) * unit_nanos),
+            Physical::Int96(time) => Some(nanos_of(time)),
+            _ => None,
+        }
     }
 
     pub(super) fn value(self, stored: &Physical, spelling: Spelling) -> Result<AttributeValue> {
-        let unit_nanos =
-            if self.clock == Clock::Date { NANOS_PER_DAY } else { 10_i128.pow(9 - self.digits) };
-        let nanos = match stored {
-            Physical::Int32(count) => i128::from(*count) * unit_nanos,
-            Physical::Int64(count) => i128::from(*count) * unit_nanos,
-            Physical::Int96(time) if spelling == Spelling::Short => {
-                nanos_of(time).div_euclid(1_000_000) * 1_000_000
-            }
-            Physical::Int96(time) => nanos_of(time),
-            _ => bail!("its annotation does not fit its physical type"),
-        };
+        let mut nanos =
+            self.nanos(stored).context("its annotation does not fit its physical type")?;
+        if self.clock == Clock::Int96 && spelling == Spelling::Short {
+            nanos = nanos.div_euclid(1_000_000) * 1_000_000;
+        }
         if self.is_number {
             return number(&format!("{nanos}e-9"));
         }

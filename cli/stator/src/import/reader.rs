@@ -1,5 +1,6 @@
 //! Reads the files, row by row, on a thread of its own.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
@@ -16,7 +17,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::report::{Report, RowOrigin};
 use super::rules::check_indexes;
-use super::source::{Input, Source, Sources};
+use super::source::{Input, Source, Sources, Text};
+use super::time_keys::KeySpelling;
 use super::writer::{Batch, Put};
 use crate::progress::Counted;
 use crate::table::Table;
@@ -26,10 +28,19 @@ pub(super) struct Files {
     pub(super) table: Table,
     /// The table's TTL attribute, until a row has been reported for it.
     pub(super) ttl_attribute: Option<String>,
+    /// The spelling of each key attribute that the files have as times.
+    pub(super) spellings: BTreeMap<String, KeySpelling>,
     pub(super) report: Arc<Report>,
     pub(super) bar: ProgressBar,
     /// One for each writer. Without any, the rows are only checked.
     pub(super) queues: Vec<mpsc::Sender<Batch>>,
+}
+
+/// What the rows of one file get beside their own values. See [`Source`].
+struct Additions {
+    name: Arc<str>,
+    partition: Item,
+    time_keys: Vec<String>,
 }
 
 impl Files {
@@ -43,21 +54,21 @@ impl Files {
             }
         }
         let mut batches: Vec<Batch> = self.queues.iter().map(|_| Batch::default()).collect();
-        let mut outcomes =
-            files.into_iter().map(|Source { name, input, size_bytes }| match input {
-                Input::Text { reader, path, options } => {
-                    if let Some(path) = path {
-                        check_compressed(File::open(path)?)
-                            .map_err(|error| anyhow!("{name}: {error}"))?;
-                    }
-                    self.read_text(&name, reader, options, &mut batches)
+        let mut outcomes = files.into_iter().map(|source| {
+            let Source { name, input, size_bytes, partition, time_keys } = source;
+            let file = Additions { name, partition, time_keys };
+            match input {
+                Input::Text { text, options } => {
+                    let input = open(text).map_err(|error| anyhow!("{}: {error}", file.name))?;
+                    self.read_text(&file, input, options, &mut batches)
                 }
-                Input::Parquet { path, rows, partition } => {
+                Input::Parquet { path, rows } => {
                     let row_bytes = size_bytes.unwrap_or(0) / rows.max(1);
-                    self.read_parquet(&name, &path, &parquet, &partition, row_bytes, &mut batches)
-                        .with_context(|| name.to_string())
+                    self.read_parquet(&file, &path, &parquet, row_bytes, &mut batches)
+                        .with_context(|| file.name.to_string())
                 }
-            });
+            }
+        });
         let stop = outcomes.find(|outcome| !matches!(outcome, Ok(true)));
         // The rows before a damaged part of a file are written, too.
         for (batch, queue) in batches.into_iter().zip(&self.queues) {
@@ -71,11 +82,12 @@ impl Files {
     /// Returns whether the writers still take items.
     fn read_text(
         &mut self,
-        name: &Arc<str>,
+        file: &Additions,
         input: Box<dyn Read + Send>,
         options: ReadOptions,
         batches: &mut [Batch],
     ) -> Result<bool> {
+        let name = &file.name;
         let input = Counted::new(input, self.bar.clone());
         let (report, first_row) = (Arc::clone(&self.report), self.report.checkpoint.rows_read());
         let failure = |error| match error {
@@ -98,7 +110,7 @@ impl Files {
             if row.item.as_ref().is_err_and(Fault::hides_rows) {
                 self.report.unread.lock().lines += 1;
             }
-            if !self.put_row(name, row.line, row.item.map_err(|fault| with_flag(&fault)), batches) {
+            if !self.put_row(file, row.line, row.item.map_err(|fault| with_flag(&fault)), batches) {
                 return Ok(false);
             }
         }
@@ -114,26 +126,40 @@ impl Files {
 
     fn read_parquet(
         &mut self,
-        name: &Arc<str>,
+        file: &Additions,
         path: &Path,
         options: &stator_parquet::ReadOptions,
-        partition: &Item,
         row_bytes: u64,
         batches: &mut [Batch],
     ) -> Result<bool> {
         let rows = stator_parquet::Rows::open(File::open(path)?, options)?;
         if rows.count == 0 {
-            self.report.say(&format!("{name} has no items"));
+            self.report.say(&format!("{} has no items", file.name));
         }
         for (number, row) in (1..).zip(rows) {
-            let item = row?.map(|own| partition.clone().into_iter().chain(own).collect());
+            let item = row?;
             self.bar.inc(row_bytes);
             self.report.unread.lock().take_row();
-            if !self.put_row(name, number, item.map_err(|error| format!("{error:#}")), batches) {
+            if !self.put_row(file, number, item.map_err(|error| format!("{error:#}")), batches) {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Adds the attributes of the folders that `item` lacks, and gives its times that are keys the table's spelling.
+    fn completed(&self, mut item: Item, file: &Additions) -> Item {
+        for (name, value) in &file.partition {
+            item.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+        for name in &file.time_keys {
+            if let Some(AttributeValue::S(text)) = item.get_mut(name)
+                && let Some(key) = self.spellings.get(name).and_then(|it| it.write(text))
+            {
+                *text = key;
+            }
+        }
+        item
     }
 
     /// Returns the key of an item, or why the table would refuse it.
@@ -157,13 +183,14 @@ impl Files {
     /// Gives an item to the writer of its key, or reports why the row has none. Returns whether the writers still take items.
     fn put_row(
         &mut self,
-        file: &Arc<str>,
+        file: &Additions,
         line: u64,
         item: Result<Item, String>,
         batches: &mut [Batch],
     ) -> bool {
         let Some(number) = self.report.checkpoint.begin_row() else { return true };
-        let place = RowOrigin { file: Arc::clone(file), line, number };
+        let place = RowOrigin { file: Arc::clone(&file.name), line, number };
+        let item = item.map(|item| self.completed(item, file));
         match item.and_then(|item| Ok((self.check(&item, &place)?, item))) {
             Err(reason) => self.report.leave_out(&place, &reason),
             Ok(_) if batches.is_empty() => self.report.accepted([&place]),
@@ -180,6 +207,17 @@ impl Files {
             }
         }
         true
+    }
+}
+
+/// Opens a text. A compressed file is verified first.
+fn open(text: Text) -> Result<Box<dyn Read + Send>, FileError> {
+    match text {
+        Text::Pipe(pipe) => Ok(pipe),
+        Text::File(path) => {
+            check_compressed(File::open(&path)?)?;
+            Ok(Box::new(File::open(path)?))
+        }
     }
 }
 

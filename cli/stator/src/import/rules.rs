@@ -1,19 +1,12 @@
 //! What the table's indexes and settings mean for the rows of an import.
 
-use std::collections::BTreeMap;
-
-use anyhow::{Result, bail};
 use serde_json::{Value, json};
 use stator_client::Client;
 use stator_model::limits::{ITEM_SIZE_BYTES_MAX, PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX};
 use stator_model::table::{KeyType, VectorIndex};
 use stator_model::{AttributeValue, Item, item_size_bytes};
 
-use crate::output::say;
 use crate::table::{Description, Index, is_vector_of};
-
-/// The items in which the spelling of timestamps is looked up.
-const SAMPLE_ITEMS: usize = 100;
 
 /// Refuses an item that the table refuses for the sake of an index. A dry run asks this in place of the table.
 pub(super) fn check_indexes(table: &Description, item: &Item) -> Result<(), String> {
@@ -51,47 +44,6 @@ pub(super) async fn ttl_attribute(client: &Client, table: &str) -> Option<String
     let member = |name| answer.get("TimeToLiveDescription")?.get(name)?.as_str();
     member("TimeToLiveStatus").filter(|status| status.starts_with("ENABL"))?;
     member("AttributeName").map(str::to_owned)
-}
-
-/// Keeps an import from storing a second item for each one whose key has release 0.4's spelling of a timestamp.
-/// `keys` has the length of each such attribute in the fixed spelling.
-///
-/// # Errors
-/// The table has a key in the short spelling.
-pub(super) async fn check_spelling(
-    client: &Client,
-    table: &str,
-    keys: &BTreeMap<String, usize>,
-) -> Result<()> {
-    let Some(first) = keys.keys().next() else { return Ok(()) };
-    let names =
-        BTreeMap::from_iter(keys.keys().enumerate().map(|(at, name)| (format!("#{at}"), name)));
-    let projection = Vec::from_iter(names.keys().map(String::as_str)).join(",");
-    let request = json!({"TableName": table, "Limit": SAMPLE_ITEMS, "ProjectionExpression": projection, "ExpressionAttributeNames": names});
-    // A caller who may only write gets the note.
-    let answer: Option<Value> = client.read("Scan", &request).await.ok();
-    let sample = answer.as_ref().and_then(|answer| answer.get("Items")?.as_array());
-    for (name, length) in keys {
-        let mut stored =
-            sample.into_iter().flatten().filter_map(|it| it.get(name)?.get("S")?.as_str());
-        let is_time = |text: &str| {
-            text.parse::<jiff::civil::Time>().is_ok() || text.parse::<jiff::Timestamp>().is_ok()
-        };
-        if let Some(short) =
-            stored.find(|text| text.len() < *length && text.contains(':') && is_time(text))
-        {
-            bail!(
-                "the table has the key {name} = {short:?}, and this import would write that time with more decimal places, as another key. \
-                 Add --timestamps short for the spelling of release 0.4, or --timestamps fixed for keys that sort by time"
-            );
-        }
-    }
-    if !sample.is_some_and(Vec::is_empty) {
-        say(&format!(
-            "note: the key {first:?} gets a fixed number of decimal places. If release 0.4 has imported these rows before, add --timestamps short"
-        ));
-    }
-    Ok(())
 }
 
 fn check_vector(index: &VectorIndex, item: &Item) -> Result<(), String> {

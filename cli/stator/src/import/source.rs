@@ -11,9 +11,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use stator_exchange::{CsvOptions, Format, ReadOptions, TableKeys};
 use stator_kit::text::Encoding;
 use stator_model::Item;
-use stator_parquet::{Rows, Spelling};
+use stator_model::table::AttributeDefinition;
+use stator_parquet::{Rows, Spelling, TimeKey};
 
-use super::{check_standard_input, dataset};
+use super::check_standard_input;
+use super::dataset::{self, Partition};
+use super::time_keys::FileTimes;
 use crate::config::{FileFormat, ImportOptions, Timestamps};
 
 /// The files of an import, in their order.
@@ -24,9 +27,9 @@ pub(super) struct Sources {
     pub(super) parquet: stator_parquet::ReadOptions,
     /// What the user should know before the first write, each text once, with the first file that it concerns.
     pub(super) notices: BTreeMap<String, Arc<str>>,
-    /// The key attributes that come from timestamps, each with the length of its strings.
-    pub(super) timestamp_keys: BTreeMap<String, usize>,
-    /// The names in `--types` that no Parquet file has shown yet.
+    /// The key attributes that any file or folder has as times.
+    pub(super) time_keys: BTreeMap<String, FileTimes>,
+    /// The names in `--types` that no folder and no Parquet file has shown yet.
     unmatched_types: BTreeSet<String>,
 }
 
@@ -37,31 +40,32 @@ pub(super) struct Source {
     /// `None` for a pipe.
     pub(super) size_bytes: Option<u64>,
     pub(super) input: Input,
+    /// The attributes that the names of its folders give to each row.
+    pub(super) partition: Item,
+    /// The key attributes that it has as times.
+    pub(super) time_keys: Vec<String>,
 }
 
+/// A file is opened again when its turn comes, because a folder may have thousands of them.
 pub(super) enum Input {
-    Text {
-        reader: Box<dyn Read + Send>,
-        /// `None` for a pipe, which cannot be read twice.
-        path: Option<PathBuf>,
-        options: ReadOptions,
-    },
-    /// It is opened again when its turn comes, because a folder may have thousands of files.
-    Parquet {
-        path: PathBuf,
-        rows: u64,
-        /// The attributes that the names of its folders give to each row.
-        partition: Item,
-    },
+    Text { text: Text, options: ReadOptions },
+    Parquet { path: PathBuf, rows: u64 },
+}
+
+pub(super) enum Text {
+    File(PathBuf),
+    /// It cannot be read twice.
+    Pipe(Box<dyn Read + Send>),
 }
 
 impl Sources {
     /// Opens all files, so that a missing or unsuitable one is noticed before anything is written.
     pub(super) fn open(options: &ImportOptions, keys: &TableKeys) -> Result<Self> {
+        let key = |it: &AttributeDefinition| (it.attribute_name.clone(), it.attribute_type);
         let is_short = options.timestamps == Some(Timestamps::Short);
         let parquet = stator_parquet::ReadOptions {
             types: options.types.clone(),
-            keys: keys.attribute_definitions.iter().map(|it| it.attribute_name.clone()).collect(),
+            keys: Vec::from_iter(keys.attribute_definitions.iter().map(key)),
             spelling: if is_short { Spelling::Short } else { Spelling::Fixed },
             nan_as_null: options.nan_as_null,
         };
@@ -71,9 +75,12 @@ impl Sources {
             sources.add(path, options, keys).with_context(|| path.display().to_string())?;
         }
         // The reader of CSV checks the names itself.
-        let is_parquet = |source: &Source| matches!(source.input, Input::Parquet { .. });
+        let is_csv = |source: &Source| match &source.input {
+            Input::Text { options, .. } => matches!(options.format, Format::Csv(_)),
+            Input::Parquet { .. } => false,
+        };
         if let Some(name) = sources.unmatched_types.first()
-            && sources.files.iter().all(is_parquet)
+            && !sources.files.iter().any(is_csv)
         {
             bail!("--types names {name:?}, and no file has such a column");
         }
@@ -85,11 +92,35 @@ impl Sources {
         self.files.iter().map(|source| source.size_bytes).sum()
     }
 
+    /// Adds what one argument names: a file, or all files of a folder.
     fn add(&mut self, path: &Path, options: &ImportOptions, keys: &TableKeys) -> Result<()> {
+        if path == Path::new("-") || !path.is_dir() {
+            return self.add_file(path, None, options, keys);
+        }
+        let files = dataset::files(path)?;
+        let first = files.first().and_then(|file| format_in_folder(file, options));
+        for file in &files {
+            let inner = file.strip_prefix(path)?.display();
+            ensure!(
+                first.is_some() && format_in_folder(file, options) == first,
+                "a folder is read as a whole only if all its files have items in one format, and this one has {inner}: name its files"
+            );
+            self.add_file(file, Some(path), options, keys).with_context(|| inner.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// `root` is the folder that the user has named, if any. Only the folders below it give attributes.
+    fn add_file(
+        &mut self,
+        path: &Path,
+        root: Option<&Path>,
+        options: &ImportOptions,
+        keys: &TableKeys,
+    ) -> Result<()> {
         let name = path.display().to_string();
-        let is_folder = name != "-" && path.is_dir();
         let format = match (options.format, FileFormat::of_name(&name)) {
-            (None, _) if is_folder || begins_like_parquet(path) => None,
+            (None, _) if begins_like_parquet(path) => None,
             (None, Some(FileFormat::DynamodbJson)) => Some(Format::AnyJson),
             (None, None) => Some(Format::Unknown),
             (Some(format), _) | (None, Some(format)) => text_format(format, options),
@@ -99,84 +130,88 @@ impl Sources {
             is_csv || !options.infer_types,
             "--infer-types is for CSV; if this is CSV, add --format csv"
         );
-        ensure!(
-            is_csv || format.is_none() || options.types.is_empty(),
-            "--types is for CSV and Parquet; if this is CSV, add --format csv"
-        );
-        if is_folder {
-            ensure!(
-                format.is_none(),
-                "only a folder of Parquet files is read as a whole: name its files"
-            );
-            for file in dataset::files(path)? {
-                let inner = file.strip_prefix(path)?;
-                ensure!(
-                    begins_like_parquet(&file)
-                        || FileFormat::of_name(&file.to_string_lossy())
-                            == Some(FileFormat::Parquet),
-                    "only a folder of Parquet files is read as a whole, and this one has {}: name its files",
-                    inner.display()
-                );
-                self.add_parquet(&file, Some(path), keys)
-                    .with_context(|| inner.display().to_string())?;
-            }
-            return Ok(());
+        if format.is_none() && name != "-" && path.is_file() {
+            return self.add_parquet(path, root, keys);
         }
-        let (input, size_bytes): (Box<dyn Read + Send>, _) = if name == "-" {
-            check_standard_input()?;
-            (Box::new(io::stdin()), None)
-        } else if format.is_none() && path.is_file() {
-            return self.add_parquet(path, None, keys);
-        } else {
-            let file = File::open(path)?;
-            let metadata = file.metadata()?;
-            (Box::new(file), metadata.is_file().then_some(metadata.len()))
-        };
-        let format = format.context("Parquet cannot be read from a pipe: name the file")?;
+        let partition = Partition::of(path, root, &BTreeSet::new(), &options.types, keys)?;
+        ensure!(
+            is_csv || format.is_none() || root.is_some() || options.types.is_empty(),
+            "--types is for CSV, Parquet and the names of folders; if this is CSV, add --format csv"
+        );
+        let (text, size_bytes) = open_text(path)?;
+        let mut format = format.context("Parquet cannot be read from a pipe: name the file")?;
+        if let Format::Csv(csv) = &mut format {
+            csv.supplied = partition.attributes.keys().cloned().collect();
+        }
         let encoding = if options.windows_1252 { Encoding::Windows1252 } else { Encoding::Unicode };
         let options = ReadOptions {
             encoding,
             requests_for: Some(options.table()),
             ..ReadOptions::new(format)
         };
-        self.files.push(Source {
-            name: name.into(),
-            size_bytes,
-            input: Input::Text {
-                reader: input,
-                path: size_bytes.map(|_| path.to_owned()),
-                options,
-            },
-        });
+        self.push(path, size_bytes, Input::Text { text, options }, partition);
         Ok(())
     }
 
-    /// `root` is the folder that the user has named, if any. Only the folders below it give attributes.
     fn add_parquet(&mut self, path: &Path, root: Option<&Path>, keys: &TableKeys) -> Result<()> {
         let file = File::open(path)?;
-        let (name, size_bytes) = (Arc::from(path.display().to_string()), file.metadata()?.len());
+        let size_bytes = file.metadata()?.len();
         let rows = Rows::open(file, &self.parquet)?;
-        let mut notices = rows.notices().to_vec();
         let columns = BTreeSet::from_iter(rows.attributes());
-        let partition =
-            dataset::partition(path, root, &columns, &self.parquet.types, keys, &mut notices)?;
-        self.unmatched_types
-            .retain(|it| !columns.contains(it.as_str()) && !partition.contains_key(it));
-        for (attribute, length) in rows.spelled_attributes() {
-            if self.parquet.keys.iter().any(|key| key == attribute) {
-                let first = *self.timestamp_keys.entry(attribute.to_owned()).or_insert(length);
-                if first != length && self.parquet.spelling == Spelling::Fixed {
-                    notices.push(format!("the key {attribute:?} has another unit or time zone than in an earlier file, so equal times give different keys"));
-                }
-            }
+        let mut partition = Partition::of(path, root, &columns, &self.parquet.types, keys)?;
+        self.unmatched_types.retain(|name| !columns.contains(name.as_str()));
+        partition.notices.extend_from_slice(rows.notices());
+        // A folder gives no attribute for NULL, so its name is the sign that the column is there.
+        let has_folder = |name: &String| path.to_string_lossy().contains(&format!("{name}="));
+        for name in rows.missing_columns().iter().filter(|name| !has_folder(name)) {
+            let notice = format!(
+                "the column {name:?} of a pandas frame is not in the file, and is left out"
+            );
+            partition.notices.extend((!partition.attributes.contains_key(name)).then_some(notice));
         }
+        for TimeKey { attribute, places, needed } in rows.time_keys()? {
+            partition.time_keys.insert(attribute, FileTimes { places, needed });
+        }
+        let input = Input::Parquet { path: path.to_owned(), rows: rows.count };
+        self.push(path, Some(size_bytes), input, partition);
+        Ok(())
+    }
+
+    fn push(&mut self, path: &Path, size_bytes: Option<u64>, input: Input, partition: Partition) {
+        let Partition { attributes: partition, time_keys, notices } = partition;
+        let name = Arc::from(path.display().to_string());
+        self.unmatched_types.retain(|name| !partition.contains_key(name));
         for notice in notices {
             self.notices.entry(notice).or_insert_with(|| Arc::clone(&name));
         }
-        let input = Input::Parquet { path: path.to_owned(), rows: rows.count, partition };
-        self.files.push(Source { name, size_bytes: Some(size_bytes), input });
-        Ok(())
+        for (attribute, times) in &time_keys {
+            self.time_keys.entry(attribute.clone()).or_insert_with(|| times.clone()).add(times);
+        }
+        let time_keys = time_keys.into_keys().collect();
+        self.files.push(Source { name, size_bytes, input, partition, time_keys });
     }
+}
+
+/// Checks that a text can be read. Returns it with its size, which a pipe lacks.
+fn open_text(path: &Path) -> Result<(Text, Option<u64>)> {
+    if path == Path::new("-") {
+        check_standard_input()?;
+        return Ok((Text::Pipe(Box::new(io::stdin())), None));
+    }
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    Ok(match metadata.is_file() {
+        true => (Text::File(path.to_owned()), Some(metadata.len())),
+        false => (Text::Pipe(Box::new(file)), None),
+    })
+}
+
+/// Returns the format of a file that was found in a folder. `None` if nothing tells it, and for the manifests of an export.
+fn format_in_folder(file: &Path, options: &ImportOptions) -> Option<FileFormat> {
+    let name = file.file_name()?.to_string_lossy();
+    let own = begins_like_parquet(file).then_some(FileFormat::Parquet);
+    let named = FileFormat::of_name(&name).or(options.format);
+    own.or_else(|| named.filter(|_| !name.starts_with("manifest")))
 }
 
 /// Athena and Hive write Parquet files without an extension.
@@ -199,6 +234,7 @@ fn text_format(format: FileFormat, options: &ImportOptions) -> Option<Format> {
         FileFormat::Csv | FileFormat::Spreadsheet => Format::Csv(CsvOptions {
             delimiter: options.delimiter,
             header: options.columns.clone(),
+            supplied: Vec::new(),
             short_rows: options.short_rows,
             apostrophes: options.apostrophes || format == FileFormat::Spreadsheet,
             types: options.types.clone(),

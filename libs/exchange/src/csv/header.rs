@@ -169,7 +169,7 @@ fn columns(
         }
     }
     for (name, given) in &options.types {
-        if !seen.contains_key(name) {
+        if !seen.contains_key(name) && !options.supplied.contains(name) {
             return Err(Fault::new(format!(
                 "a type is given for {}, but there is no such column",
                 shown(name)
@@ -201,7 +201,8 @@ struct Sample<'a> {
 
 impl Sample<'_> {
     fn key_names(&self) -> impl Iterator<Item = &str> {
-        self.keys.key_schema.attributes().map(|attribute| attribute.name.as_str())
+        let names = self.keys.key_schema.attributes().map(|attribute| &attribute.name);
+        names.filter(|name| !self.options.supplied.contains(name)).map(String::as_str)
     }
 
     /// The first line that names all key attributes of the table when it is cut at this delimiter.
@@ -270,6 +271,12 @@ impl Sample<'_> {
         let lines = told.iter().filter_map(|delimiter| self.first_line(*delimiter));
         let names =
             lines.max_by_key(|line| line.names.len()).map(|line| line.names).unwrap_or_default();
+        if names.is_empty() && !self.is_last {
+            return Fault::new(format!(
+                "no header ends within the first {} KB of the file",
+                self.text.len() / 1024
+            ));
+        }
         let is_missing = |key: &&str| !names.iter().any(|name| name == key);
         let key = self.key_names().find(is_missing).unwrap_or_default();
         if let Some(like) = names.iter().find(|name| name.to_lowercase() == key.to_lowercase()) {
@@ -374,6 +381,9 @@ mod tests {
             None,
             r#"no column is called "n", like the table's key; the first line has "id, name""#,
         );
+        let long = format!("id,n{}\n", ",column".repeat(100_000));
+        let error = layout(&long, &CsvOptions::default()).unwrap_err().to_string();
+        assert!(error.starts_with("no header ends within the first "), "{error}");
         check("id;n\n", Some(b','), "the values are separated by `;`, and not by `,`");
         check("{\"id\":1}\n", None, "the file looks like JSON, but the specified format is CSV");
         check("id,n,x,x\n", None, r#"the columns 3 and 4 are both called "x"; rename one of them"#);
