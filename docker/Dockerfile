@@ -1,4 +1,5 @@
-# One image per program, built with Docker 23 or newer. `cargo xtask images --profile release` builds the same images without Docker.
+# One image per program, built with Docker 23 or newer. `cargo xtask images --profile release` builds such images without Docker,
+# with the libraries of the build machine in place of the distroless base.
 #   docker build -f docker/Dockerfile --target storage-node -t local/stator-storage-node:0.6.0 .
 #   docker build -f docker/Dockerfile --target dax-proxy    -t local/stator-dax-proxy:0.6.0 .
 #   docker build -f docker/Dockerfile --target operator     -t local/stator-operator:0.6.0 .
@@ -23,6 +24,7 @@ ENTRYPOINT ["/usr/local/bin/storage-node"]
 FROM storage-node AS dev
 ENV STATOR_LISTEN=0.0.0.0:8000 STATOR_DATA_DIR=/data
 EXPOSE 8000
+HEALTHCHECK --interval=2s --timeout=3s --start-period=60s CMD ["/usr/local/bin/storage-node", "ready"]
 ENTRYPOINT ["/usr/local/bin/storage-node", "dev", "--allow-remote"]
 
 FROM base AS dax-proxy

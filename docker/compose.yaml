@@ -1,4 +1,5 @@
 # One node for local development, at http://localhost:8000. Other services of this file reach it at http://stator:8000.
+# The image has a health check, so they can wait for it with `depends_on: {stator: {condition: service_healthy}}`.
 services:
   stator:
     image: local/stator-dev:0.6.0

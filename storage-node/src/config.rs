@@ -8,6 +8,7 @@ mod admin;
 mod backup_store;
 mod backups;
 mod configure;
+mod dynamodb_local;
 mod engine;
 mod mirrors;
 mod quotas;
@@ -18,6 +19,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use stator_kit::memory::MemoryArgs;
+use stator_kit::ops::OpsArgs;
 use stator_kit::telemetry::TelemetryArgs;
 use stator_model::wording::Wording;
 use stator_throttle::Throttling;
@@ -32,6 +34,7 @@ pub use self::admin::{
 pub use self::backup_store::{AdoptCopyArgs, BackupStoreArgs, BackupStoreCommand};
 pub use self::backups::BackupArgs;
 pub use self::configure::{ConfigureArgs, ConfigureCommand, Machine};
+pub use self::dynamodb_local::explain_dynamodb_local;
 pub use self::engine::EngineArgs;
 pub use self::mirrors::{MirrorArgs, MirrorSettings};
 pub use self::quotas::QuotaArgs;
@@ -87,6 +90,8 @@ pub enum Command {
     AdoptCopy(AdoptCopyArgs),
     /// Have all nodes verify their files and compare their replicas now. Waits, and fails unless all data is healthy.
     Scrub(ScrubArgs),
+    /// Exit with 0 if the node with this ops port is ready, and else with 1. It is the health check of the image for `dev`.
+    Ready(OpsArgs),
 }
 
 /// Flags of `dev`.

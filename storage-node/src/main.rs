@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
 use stator_core::options::{AfterClockJump, Upkeep};
 use stator_formats as formats;
@@ -15,9 +16,10 @@ use stator_kit::rng::OsRandom;
 use stator_kit::shutdown::Signals;
 use stator_kit::task::TaskOwner;
 use stator_storage_node::commands;
-use stator_storage_node::commands::admin_client::AdminError;
 use stator_storage_node::commands::remove_node;
-use stator_storage_node::config::{CONNECTIONS_MAX, Cli, Command, DevArgs, Peer, ServeArgs};
+use stator_storage_node::config::{
+    CONNECTIONS_MAX, Cli, Command, DevArgs, Peer, ServeArgs, explain_dynamodb_local,
+};
 use stator_storage_node::log_targets;
 use stator_storage_node::node::{
     BackupPlace, DataDir, Node, NodeOptions, Regions, Seams, Security,
@@ -35,13 +37,22 @@ static ALLOCATOR: Counted<stator_allocator::Mimalloc> = Counted(stator_allocator
 
 fn main() -> ExitCode {
     stator_kit::descriptors::raise_limit();
-    let cli = Cli::parse();
+    let cli = Cli::try_parse().unwrap_or_else(|error| explained(error).exit());
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
             tracing::error!("{problem}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Replaces clap's refusal of an unknown argument, if the command line has arguments of DynamoDB Local.
+fn explained(error: clap::Error) -> clap::Error {
+    let arguments = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
+    match explain_dynamodb_local(&arguments) {
+        Some(message) => clap::Error::raw(ErrorKind::UnknownArgument, message),
+        None => error,
     }
 }
 
@@ -101,6 +112,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Scrub(args) => {
             return say(commands::scrub::run(args, &SystemWallClock, tell));
         }
+        Command::Ready(args) => return say(commands::ready::run(args.ops_listen)),
     };
     stator_kit::tls::install_crypto_provider();
     let seams = Seams { clock: Arc::new(SystemWallClock), random: Arc::new(OsRandom), log_filter };
@@ -109,7 +121,10 @@ fn run(cli: Cli) -> anyhow::Result<()> {
 }
 
 /// Runs a command for people, and prints its result.
-fn say(command: impl Future<Output = Result<String, AdminError>>) -> anyhow::Result<()> {
+fn say<E>(command: impl Future<Output = Result<String, E>>) -> anyhow::Result<()>
+where
+    anyhow::Error: From<E>,
+{
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     tell(&runtime.block_on(command)?);
     Ok(())

@@ -45,6 +45,8 @@ pub struct Image {
     pub has_roots: bool,
     /// `NAME=value`, in addition to `PATH`.
     pub environment: Vec<String>,
+    /// The program that exits with 0 while the container is healthy, with its arguments. Empty for none.
+    pub health_check: Vec<String>,
     /// Exposed TCP ports.
     pub ports: &'static [u16],
     /// Empty top-level directories that every user can write, as `/tmp`.
@@ -77,6 +79,7 @@ pub fn operator(binaries: &Path, tag: &str) -> Image {
 #[must_use]
 pub fn dev(storage_node: PathBuf, tag: &str) -> Image {
     let mut image = service("storage-node", storage_node, tag);
+    image.health_check = [image.entrypoint.clone(), vec!["ready".to_owned()]].concat();
     image.entrypoint.extend(["dev", "--allow-remote"].map(str::to_owned));
     Image {
         reference: format!("local/stator-dev:{tag}"),

@@ -1,6 +1,8 @@
-//! What answers at the ports of a node. They answer from the start, also while the node is not part of a cluster.
+//! What answers at the ports of a node. Except for the API of `dev`, they answer from the start, also while the node
+//! is not part of a cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use prometheus_client::registry::Registry;
@@ -10,13 +12,15 @@ use stator_api::{Api, ApiMetrics, Guard, Port, RegionalDatabases};
 use stator_front::Front;
 use stator_global::RegionTransport;
 use stator_kit::descriptors::Share;
-use stator_kit::http::{ServerMetrics, ServerOptions};
+use stator_kit::http::{HttpServer, ServerMetrics, ServerOptions};
+use stator_kit::ops::Readiness;
 use stator_kit::sigv4::VerifierOptions;
 use stator_kit::tls::ReloadingServerConfig;
 use stator_replication::rpc::RpcHandler;
 use stator_volume::checked_clock::CheckedClock;
 use stator_volume::identity::Bootstrap;
 use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep};
 
 use super::access::Access;
 use super::listeners::Listeners;
@@ -24,6 +28,10 @@ use super::memory::Budgets;
 use super::regions::OtherRegions;
 use super::replication_port::ReplicationPort;
 use super::{Node, NodeOptions, Regions, Seams};
+
+/// How long the first connections to `dev` wait for it to become ready. After that, its answers say why it is not.
+const DEV_START_MAX: Duration = Duration::from_secs(20);
+const READY_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// What the ports need to answer.
 pub(super) struct Ports<'n> {
@@ -133,7 +141,16 @@ impl Ports<'_> {
             ..self.server_options("api")
         };
         let answer = move |request| Arc::clone(&api).answer(request);
-        stator_kit::http::serve(listener, http, answer, &self.node.tasks.clients);
+        let server = HttpServer::new(http, answer);
+        // Testcontainers and scripts wait only for the port. So the connections to `dev` stay in the backlog until calls work.
+        let awaited = (self.options.regions == Regions::Every).then(|| self.node.readiness.clone());
+        let tasks = self.node.tasks.clients.clone();
+        self.node.tasks.clients.spawn("http server", async move {
+            if let Some(readiness) = awaited {
+                tasks.token().run_until_cancelled(until_ready(readiness)).await;
+            }
+            server.run(listener, &tasks).await;
+        });
     }
 
     fn api(&self, others: Option<Arc<dyn RegionalDatabases>>, metrics: ApiMetrics) -> Api {
@@ -175,5 +192,13 @@ impl Ports<'_> {
         let own = Arc::clone(&self.node.database);
         let tasks = self.node.tasks.node.clone();
         Some(OtherRegions::new(self.options.clone(), self.seams.clone(), own, tasks))
+    }
+}
+
+/// Waits until the node is ready, for at most [`DEV_START_MAX`].
+async fn until_ready(readiness: Readiness) {
+    let deadline = Instant::now() + DEV_START_MAX;
+    while !readiness.is_ready() && Instant::now() < deadline {
+        sleep(READY_CHECK_PAUSE).await;
     }
 }

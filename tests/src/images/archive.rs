@@ -14,6 +14,7 @@ use super::{Image, USER, libraries, roots};
 
 /// Files are read into memory; programs have tens of megabytes.
 const FILE_SIZE_BYTES_MAX: u64 = 1 << 30;
+const SECOND: u64 = 1_000_000_000;
 
 /// Writes the image to `target` as a docker-archive.
 ///
@@ -46,8 +47,14 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
         "aarch64" => "arm64",
         other => other,
     };
-    let environment =
-        [vec!["PATH=/usr/local/bin:/bin".to_owned()], image.environment.clone()].concat();
+    let mut environment = vec!["PATH=/usr/local/bin:/bin".to_owned()];
+    environment.extend(libraries::search_path(&image.programs)?);
+    environment.extend(image.environment.clone());
+    // The same times as in the Dockerfile, in nanoseconds.
+    let health_check = (!image.health_check.is_empty()).then(|| {
+        let test = [vec!["CMD".to_owned()], image.health_check.clone()].concat();
+        json!({"Test": test, "Interval": 2 * SECOND, "Timeout": 3 * SECOND, "StartPeriod": 60 * SECOND})
+    });
     let ports: BTreeMap<_, _> =
         image.ports.iter().map(|port| (format!("{port}/tcp"), json!({}))).collect();
     serde_json::to_vec(&json!({
@@ -59,6 +66,7 @@ fn configuration(image: &Image, layer: &[u8]) -> Result<Vec<u8>> {
             "Entrypoint": image.entrypoint,
             "Env": environment,
             "ExposedPorts": ports,
+            "Healthcheck": health_check,
             "User": if image.runs_as_root { "0:0" } else { USER },
             "WorkingDir": "/",
         },

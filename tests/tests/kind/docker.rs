@@ -1,4 +1,4 @@
-//! Docker builds the targets of `docker/Dockerfile`, and starts `docker/compose.yaml`.
+//! Docker builds the targets of `docker/Dockerfile`, and starts `docker/compose.yaml` and the example of Testcontainers.
 //!
 //! Nothing is pulled, so both base images are stand-ins. The `cargo` of the first one hands out the programs of the test build.
 
@@ -97,8 +97,17 @@ fn the_dockerfile_builds_and_the_compose_file_keeps_its_data() {
 
     let python = std::env::var("STATOR_PYTHON").unwrap();
     for step in ["put", "scan"] {
-        docker(&["compose", "--file=docker/compose.yaml", "up", "--detach"]);
-        it.wait_for("1", &python, &["-c", CLIENT, step]);
+        // `--wait` returns when the health check passes, as `condition: service_healthy` does.
+        docker(&["compose", "--file=docker/compose.yaml", "up", "--wait"]);
+        assert_eq!(it.run(&python, &["-c", CLIENT, step]), "1");
+        let health = ["compose", "--file=docker/compose.yaml", "ps", "--format={{.Health}}"];
+        assert_eq!(docker(&health), "healthy");
         docker(&["compose", "--file=docker/compose.yaml", "down"]);
     }
+
+    // The example runs with the image of the packages. Testcontainers would pull the image of its reaper.
+    let built = Path::new(env!("CARGO_BIN_EXE_images")).with_file_name("storage-node");
+    docker(&["load", "--input", it.pack(&images::dev(built, VERSION)).to_str().unwrap()]);
+    let example = ["TESTCONTAINERS_RYUK_DISABLED=true", &python, "examples/with_testcontainers.py"];
+    assert_eq!(it.run("env", &example), "['orders']");
 }
