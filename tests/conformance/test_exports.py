@@ -6,14 +6,13 @@ import hashlib
 import json
 import os
 import re
+import sys
 import time
 import uuid
 from decimal import Decimal
 
 import duckdb
 import pytest
-from amazon.ion import simpleion
-from amazon.ion.core import IonType
 from jobs import (
     ID,
     TIMEOUT,
@@ -168,6 +167,8 @@ def test_an_export_has_all_items(client, source, object_store, exported):
 
 def from_ion(value):
     """What a value of an export in Ion is in DynamoDB."""
+    from amazon.ion.core import IonType
+
     kind, marks = value.ion_type, [mark.text for mark in value.ion_annotations]
     if marks:
         (mark,) = marks
@@ -193,7 +194,10 @@ def plain_number(number):
     return text.rstrip("0").rstrip(".") if "." in text else text
 
 
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="amazon.ion has no wheel for this Python")
 def test_a_library_for_ion_reads_an_export_in_ion(client, source, object_store, exported):
+    from amazon.ion import simpleion
+
     described = exported("ion")
     lines = exported_lines(object_store, described)
     assert all(line.startswith("$ion_1_0 {Item:{") for line in lines)

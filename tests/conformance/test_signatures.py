@@ -96,7 +96,7 @@ def test_every_access_key_is_known(sender, key):
 
 
 def test_a_clock_that_is_four_minutes_off_is_good_enough(sender):
-    for skew in (-240, 240):
+    for skew in (-840, 840):
         assert sender.send(sender.signed(skew=skew))[0] == 200
 
 
@@ -131,8 +131,8 @@ def test_clocks_that_are_wrong_are_told_the_time(sender):
         return datetime.datetime.strptime(text, "%Y%m%dT%H%M%SZ").replace(tzinfo=datetime.timezone.utc)
 
     for skew, words, window in [
-        (-600, ["Signature expired:", "is now earlier than", "(", "- 5 min.)"], -300),
-        (600, ["Signature not yet current:", "is still later than", "(", "+ 5 min.)"], 300),
+        (-1200, ["Signature expired:", "is now earlier than", "(", "- 15 min.)"], -900),
+        (1200, ["Signature not yet current:", "is still later than", "(", "+ 15 min.)"], 900),
     ]:
         request = sender.signed(skew=skew)
         status, name, message, answer = sender.send(request)

@@ -175,6 +175,8 @@ def test_resource_policies(client, invalid, refused, table, missing_arn):
     answer = refused(client.put_resource_policy, **other)
     told = f"{begin}the policy associated to target table {name} has revision id {revision}."
     assert (answer.code, answer.message) == ("PolicyNotFoundException", told)
+    answer = refused(client.delete_resource_policy, ResourceArn=arn, ExpectedRevisionId="123")
+    assert (answer.code, answer.message) == ("PolicyNotFoundException", told)
     answer = refused(client.put_resource_policy, **other | {"ExpectedRevisionId": "NO_POLICY"})
     assert answer.message.endswith(f"present for table {name}, but a policy exists with revision id {revision}.")
     assert client.delete_resource_policy(ResourceArn=arn)["RevisionId"] == revision

@@ -88,7 +88,7 @@ def test_a_jump_of_the_clock_expires_nothing_until_it_is_trusted(world: World) -
     specification = {"Enabled": True, "AttributeName": "until"}
     node.client.update_time_to_live(TableName=table, TimeToLiveSpecification=specification)
     node.client.put_item(TableName=table, Item={"pk": {"S": "session"}, "until": {"N": str(int(time.time()) + 150)}})
-    # Within the five minutes for which a signature is valid.
+    # Within the 15 minutes for which a signature is valid.
     node.set_clock(240)
     time.sleep(4)
     assert node.count(table) == 21

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use stator_access::Authenticator;
 use stator_kit::access::{CredentialsError, CredentialsStore};
@@ -12,10 +11,6 @@ use super::{AccessOptions, Base, FILES_INTERVAL, Options, UpstreamKey};
 use crate::access::Gate;
 use crate::operations::Proxy;
 use crate::sidecar::PodKeys;
-
-/// How far the clock of a client of the native protocol may be off. SDKs correct their clocks by the service's answers, but
-/// these clients do not (docs/internals/dax-protocol.md, "What the server must verify").
-const NATIVE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Credentials {
     /// `None` in `dev` and in a sidecar.
@@ -60,7 +55,7 @@ impl Credentials {
             keys
         });
         let dynamodb = VerifierOptions::new(region, "dynamodb");
-        let dax = VerifierOptions { window: NATIVE_WINDOW, ..VerifierOptions::new(region, "dax") };
+        let dax = VerifierOptions::new(region, "dax");
         Gate {
             authenticator: Authenticator::new(self.store, dynamodb.clone()),
             pod,

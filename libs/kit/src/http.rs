@@ -8,6 +8,7 @@ mod client;
 mod coding;
 mod connection;
 mod connector;
+mod half_close;
 mod head;
 mod own_wakes;
 mod peer;

@@ -181,7 +181,7 @@ fn evaluate_with<'a>(
         WriteAction::Update { expression: Some(expression), .. }
             if measured == UpdatedSize::WithActions =>
         {
-            check_updated_size(expression.size_bytes(None))?;
+            check_updated_size(expression.size_bytes())?;
         }
         WriteAction::Update { .. } | WriteAction::Delete => {}
     }
@@ -196,7 +196,7 @@ fn evaluate_with<'a>(
         WriteAction::Put(item) => put(operation, item, old),
         WriteAction::Delete => delete(operation, old),
         WriteAction::Update { key, expression } => {
-            update(operation, rules, key, expression.as_ref(), old, measured)
+            update(operation, rules, key, expression.as_ref(), old)
         }
     }?;
     if rules.has_vectors() {
@@ -275,7 +275,6 @@ fn update<'a>(
     key: &Item,
     expression: Option<&UpdateExpression>,
     old: Old<'_>,
-    measured: UpdatedSize,
 ) -> Result<Evaluated<'a>, EvaluateError> {
     let old_size = old.size_bytes();
     let old = old.take()?;
@@ -286,9 +285,7 @@ fn update<'a>(
     let new_size = new.as_ref().map_or(0, item_size_bytes);
     if let Some(new) = &new {
         rules.check_update(old.as_ref(), new)?;
-        let expression = expression.filter(|_| measured == UpdatedSize::WithActions);
-        let update_size = expression.map_or(0, |expression| expression.size_bytes(Some(new)));
-        check_updated_size(new_size.max(update_size))?;
+        check_updated_size(new_size)?;
     }
     let unchanged = match (&old, &new) {
         (Some(old), Some(new)) => items_data_equal(old, new),

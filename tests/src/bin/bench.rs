@@ -194,7 +194,7 @@ pub(crate) struct Row {
     parser: Parser,
     /// What each connection sends first. It has no answer.
     opening: fn() -> Bytes,
-    /// Makes the requests anew for each round, since a signature is good for five minutes only.
+    /// Makes the requests anew for each round, since a signature is good for 15 minutes only.
     requests: Box<dyn Fn() -> Result<Vec<Bytes>>>,
     /// URL of the metrics page that counts the server's fsyncs.
     fsyncs: Option<String>,

@@ -49,7 +49,7 @@ fn overwrite(cluster: &NodeProcesses, through: usize, amount: Amount) -> u64 {
     let items = if amount.value_size > 10_000 { 64 } else { ITEMS };
     let mut written = 0;
     while written < amount.writes {
-        // The requests are signed for each round, since a signature lasts five minutes.
+        // The requests are signed for each round, since a signature lasts 15 minutes.
         let writes = (0..items).flat_map(|item| values.iter().map(move |value| (item, value)));
         let requests = writes.map(|(item, value)| {
             let item = json!({"pk": {"S": format!("item-{item}")}, "value": {"S": value}});

@@ -39,7 +39,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 pub struct ClientOptions {
     /// For name lookup, TCP and TLS handshake together. Default 2 s.
     pub connect_timeout: Duration,
-    /// The client closes an idle connection after this time. Servers do so after 60 s. The default of 45 s is shorter, so a
+    /// The client closes an idle connection after this time. Many servers do so after 60 s. The default of 45 s is shorter, so a
     /// request seldom meets a connection that the server is just closing.
     pub idle_timeout: Duration,
     /// Idle connections kept per server. Default 64, a proxy's usual concurrency.

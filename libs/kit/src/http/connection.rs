@@ -20,14 +20,16 @@ use std::task::{Poll, Waker};
 use futures::FutureExt as _;
 use futures::task::AtomicWaker;
 use http::header::CONNECTION;
-use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Version};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
-use hyper::rt::{Read, Write};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::half_close::HalfClosable;
 use super::own_wakes::OwnWakes;
 use super::shortcut::Turns;
 
@@ -200,15 +202,19 @@ pub(super) async fn drive<I, H, F, B>(
     turns: &impl Turns,
 ) -> Result<(), Box<dyn Error + Send + Sync>>
 where
-    I: Read + Write + Unpin,
+    I: AsyncRead + AsyncWrite + Unpin,
     H: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<B>>,
     B: Body + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let registered = &registered;
-    let service = service_fn(|request| {
+    let answers_get = &AtomicBool::new(false);
+    let io = TokioIo::new(HalfClosable::new(io, answers_get));
+    let service = service_fn(|request: Request<Incoming>| {
         let busy = InHandler::enter(registered);
+        let is_get = matches!(*request.method(), Method::GET | Method::HEAD);
+        answers_get.store(is_get && request.body().is_end_stream(), Ordering::Relaxed);
         let closes = closes(&request);
         // An `async` block would hold the handler's future twice, and hyper copies it.
         handler(request).map(move |mut response| {
@@ -219,6 +225,7 @@ where
             if response.status() == StatusCode::SERVICE_UNAVAILABLE {
                 response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_MILLIS);
             }
+            answers_get.store(false, Ordering::Relaxed);
             drop(busy);
             turns.handled();
             Ok::<_, Infallible>(response)

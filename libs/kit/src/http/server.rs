@@ -15,7 +15,6 @@ use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -85,8 +84,10 @@ pub struct ServerOptions {
     pub over_limit: OverLimit,
     /// Largest size of request line and headers together. The answer to a larger one is 431. Default 16 KiB.
     pub header_bytes_max: usize,
-    /// The server closes a connection that has had no request for this long. The default is a minute, about as long as with
-    /// `DynamoDB` (guide: "Best practices for connections").
+    /// The server closes a connection that has had no request for this long. The default is 11 minutes.
+    ///
+    /// A request that meets the close has an unknown outcome, so the client should be the one that closes. Load balancers keep an
+    /// idle connection for up to ten minutes. A longer time costs little, because a full port closes its longest idle connection.
     pub idle_timeout: Duration,
     /// Without it, the server accepts only plain text.
     pub tls: Option<ReloadingServerConfig>,
@@ -117,7 +118,7 @@ impl ServerOptions {
             share: Share::Port,
             over_limit: OverLimit::Waits,
             header_bytes_max: 16 * 1024,
-            idle_timeout: Duration::from_secs(60),
+            idle_timeout: Duration::from_mins(11),
             tls: None,
             also_plain_text: false,
             metrics: ServerMetrics::default(),
@@ -304,7 +305,7 @@ where
         let Shared { options, handler, builder, connections, .. } = &*self.shared;
         let registered = connections.register();
         let _counted = options.metrics.count_connection();
-        if let Err(error) = drive(builder, TokioIo::new(io), registered, handler, turns).await {
+        if let Err(error) = drive(builder, io, registered, handler, turns).await {
             debug!(server = options.name, error = &*error as &dyn Error, "connection ended");
         }
     }

@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn what_is_wrong_is_told_apart() {
         let good = text(PYTHON_HASH);
-        assert_eq!(verify(|_| {}, &good, PYTHON, 301), Err(SigV4Error::ExpiredToken));
+        assert_eq!(verify(|_| {}, &good, PYTHON, 901), Err(SigV4Error::ExpiredToken));
         assert_eq!(verify(|_| {}, &good, GO, 0), Err(SigV4Error::mismatch()));
         assert_eq!(verify(|_| {}, &good, "e3", 0), Err(SigV4Error::mismatch()));
         assert_eq!(

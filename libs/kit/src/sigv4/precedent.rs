@@ -150,8 +150,8 @@ mod tests {
     fn a_precedent_covers_the_same_key_within_the_window_and_the_day() {
         let seconds = Duration::from_secs;
         assert_eq!(judged(&signed("secret", now() + seconds(1))), Some((true, true)));
-        assert_eq!(judged(&signed("secret", now() - seconds(300))), Some((true, true)));
-        assert_eq!(judged(&signed("secret", now() - seconds(301))), Some((false, false)));
+        assert_eq!(judged(&signed("secret", now() - seconds(900))), Some((true, true)));
+        assert_eq!(judged(&signed("secret", now() - seconds(901))), Some((false, false)));
         assert_eq!(
             judged(&signed("secret", now() + seconds(61))),
             Some((false, true)),

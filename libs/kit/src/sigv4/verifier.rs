@@ -48,19 +48,19 @@ pub struct VerifierOptions {
     pub region: String,
     /// The services that credentials may be scoped to. Error messages name the first one.
     pub services: Vec<String>,
-    /// How far the client's clock may be off, in either direction. `DynamoDB` allows 5 minutes, which is the default. For this time
+    /// How far the client's clock may be off, in either direction. `DynamoDB` allows 15 minutes, which is the default. For this time
     /// somebody who has captured a request can send it again.
     pub window: Duration,
 }
 
 impl VerifierOptions {
-    /// Accepts `service` in `region`, within 5 minutes.
+    /// Accepts `service` in `region`, within 15 minutes.
     #[must_use]
     pub fn new(region: impl Into<String>, service: impl Into<String>) -> Self {
         Self {
             region: region.into(),
             services: vec![service.into()],
-            window: Duration::from_secs(300),
+            window: Duration::from_mins(15),
         }
     }
 

@@ -125,18 +125,18 @@ impl UpdateExpression {
     }
 
     /// The size of the update itself: the values that the request has, and a cost for each action. UpdateItem
-    /// checks the limit on items with this size, too, beside the size of the result `new`. Without `new`, this is the
-    /// smallest possible size. Updates that were written in place of legacy parameters have the size 0.
+    /// checks the limit on items with this size, too, beside the size of the result.
+    /// Updates that were written in place of legacy parameters have the size 0.
     ///
     /// Measured on the service: 3 bytes for the update; 19 for each `SET` or `ADD`, 1 more when it assigns to
     /// a list index, 50 more when it has arithmetic, 54 and the path for `if_not_exists`; 2 for each `DELETE`;
     /// 1 and the path for each `REMOVE`.
-    pub fn size_bytes(&self, new: Option<&Item>) -> usize {
+    pub fn size_bytes(&self) -> usize {
         if self.generated {
             return 0;
         }
         let actions = self.actions.iter();
-        3 + actions.map(|action| action.size_bytes(new)).sum::<usize>()
+        3 + actions.map(Action::size_bytes).sum::<usize>()
     }
 
     /// The values that `UPDATED_OLD` returns: those at the targets before the update.
@@ -239,17 +239,15 @@ impl UpdateExpression {
 
 impl Action {
     /// See [`UpdateExpression::size_bytes`].
-    fn size_bytes(&self, new: Option<&Item>) -> usize {
-        let result = || {
-            let value = new.and_then(|new| self.target.resolve(new));
-            value.map_or(0, AttributeValue::size_bytes)
-        };
+    fn size_bytes(&self) -> usize {
         let written = match &self.change {
             Change::Remove => return 1 + path_bytes(&self.target),
             Change::Delete(_) => return 2,
             Change::Set(SetValue::Operand(operand)) => operand.given_bytes(),
             Change::Add(value) => value.size_bytes(),
-            Change::Set(SetValue::Plus(..) | SetValue::Minus(..)) => 50 + result(),
+            Change::Set(SetValue::Plus(left, right) | SetValue::Minus(left, right)) => {
+                50 + left.given_bytes() + right.given_bytes()
+            }
         };
         let to_index = matches!(self.target.steps().last(), Some(PathElement::Index(_)));
         19 + usize::from(to_index) + place_bytes(&self.target) + written

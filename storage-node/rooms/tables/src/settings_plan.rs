@@ -104,13 +104,8 @@ impl Planner<'_> {
         let is_enforced = self.enforces_policies(state)?;
         let held = row.settings.resource_policies.get(stream_label);
         let revision = held.map(|(_, revision)| *revision);
-        let resource = match stream_label {
-            "" => format!("table {}", table.row.name),
-            _ => format!("stream {}", request.resource_arn),
-        };
-        check_revision(request.expected_revision_id.as_deref(), revision, |expected, held| {
-            other_revision(expected, held, &resource)
-        })?;
+        let resource = resource_name(&row, stream_label, &request.resource_arn);
+        check_revision(request.expected_revision_id.as_deref(), revision, &resource)?;
         // The same policy keeps its revision.
         let next = match held {
             Some((policy, revision)) if *policy == request.policy => *revision,
@@ -134,9 +129,8 @@ impl Planner<'_> {
         let (table, stream_label) = resource(state, cluster, &request.resource_arn)?;
         let mut row = table.row.clone();
         let revision = row.settings.remove_policy(stream_label);
-        check_revision(request.expected_revision_id.as_deref(), revision, |_, _| {
-            policy_not_found(&request.resource_arn)
-        })?;
+        let resource = resource_name(&row, stream_label, &request.resource_arn);
+        check_revision(request.expected_revision_id.as_deref(), revision, &resource)?;
         if revision.is_none() {
             return Ok(Change { answer: revision_body(None).into(), ..Change::default() });
         }
@@ -294,13 +288,21 @@ fn policy_key<'a>(table: &Table, parts: ResourceArn<'a>) -> Result<&'a str, ApiE
 fn check_revision(
     expected: Option<&str>,
     held: Option<u64>,
-    refuse: impl FnOnce(&str, Option<&str>) -> ApiError,
+    resource: &str,
 ) -> Result<(), ApiError> {
     let held = held.map(|revision| revision.to_string());
     match (expected, held.as_deref()) {
         (None, _) | (Some(NO_POLICY), None) => Ok(()),
         (Some(expected), held) if held == Some(expected) => Ok(()),
-        (Some(expected), held) => Err(refuse(expected, held)),
+        (Some(expected), held) => Err(other_revision(expected, held, resource)),
+    }
+}
+
+/// Returns how a refusal names the owner of a policy: the table, or the stream with that label.
+fn resource_name(row: &TableRow, stream_label: &str, arn: &str) -> String {
+    match stream_label {
+        "" => format!("table {}", row.name),
+        _ => format!("stream {arn}"),
     }
 }
 

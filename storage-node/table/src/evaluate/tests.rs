@@ -172,6 +172,7 @@ fn update_with(pk: &str, text: &str, length: usize) -> WriteOperation {
     let all = [
         (":v", s(&"x".repeat(length))),
         (":w", s("w")),
+        (":one", n(1)),
         (":q", AttributeValue::Ss(vec!["q".to_owned()])),
     ];
     let used: Item =
@@ -198,6 +199,7 @@ fn the_longest_value_that_an_update_may_set_is_that_of_the_service() {
     for (pk, other, text, longest) in [
         ("0", ("u", s(&"u".repeat(18))), "SET v = :v", 409_577),
         ("0", ("u", s(&"u".repeat(97))), "SET v = :v", 409_498),
+        ("0", ("n", n(i64::MAX)), "SET v = :v, n = n + :one", 409_505),
         (key, ("s", set), "SET v = :v DELETE s :q", 409_575),
         (key, ("u", s("")), "SET v = :v REMOVE ww", 409_574),
         (key, ("f", s("f")), "SET v = :v, f = if_not_exists(f, :w)", 409_501),

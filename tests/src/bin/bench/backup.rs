@@ -31,7 +31,7 @@ const SHORT: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(4 * 3600);
 /// Work that something has left behind is over by then.
 const PAUSE: Duration = Duration::from_secs(2);
-/// For how long clients are measured during a backup that takes longer. The signatures of their requests are good for five minutes.
+/// For how long clients are measured during a backup that takes longer. The signatures of their requests are good for 15 minutes.
 const MEASURED_MAX: Duration = Duration::from_secs(2 * 60);
 
 /// What was done once with all items.

@@ -421,3 +421,28 @@ async fn a_door_takes_what_is_not_http_and_lets_the_rest_pass() {
     read_until(&mut http, "json").await;
     tasks.shutdown(GRACE).await;
 }
+
+#[tokio::test]
+async fn a_client_that_closes_its_sending_half_gets_the_answer_to_a_get_and_none_to_a_post() {
+    let tasks = TaskOwner::new("test");
+    let (listener, address) = listen().await;
+    let slow = |_| async {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        Response::new(Full::new(Bytes::from_static(b"healthy")))
+    };
+    serve(listener, ServerOptions::new("t"), slow, &tasks);
+    let answer_to = async |request: &str| {
+        let mut stream = std::net::TcpStream::connect(address).unwrap();
+        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+        stream.shutdown(std::net::Shutdown::Write).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let mut stream = TcpStream::from_std(stream).unwrap();
+        let mut answer = String::new();
+        tokio::time::timeout(GRACE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
+        answer
+    };
+    for request in ["GET / HTTP/1.0\r\n\r\n", "GET / HTTP/1.1\r\nHost: test\r\n\r\n"] {
+        assert!(answer_to(request).await.ends_with("healthy"), "{request}");
+    }
+    assert_eq!(answer_to(&post("{}")).await, "");
+}

@@ -264,24 +264,24 @@ fn a_temporary_key_ends() {
 }
 
 #[test]
-fn the_window_is_five_minutes_both_ways_to_the_second() {
+fn the_window_is_fifteen_minutes_both_ways_to_the_second() {
     let mut parts = request();
     signer().sign(&mut parts, b"", at(0)).unwrap();
     let verify = |now| verify_for("dynamodb", &parts, b"", at(now));
-    verify(300).unwrap();
-    verify(-300).unwrap();
-    let expired = verify(301).unwrap_err();
+    verify(900).unwrap();
+    verify(-900).unwrap();
+    let expired = verify(901).unwrap_err();
     assert_eq!(expired.name(), "InvalidSignatureException");
     assert_eq!(
         expired.message(),
         "Signature expired: 20150830T123600Z is now earlier than 20150830T123601Z \
-         (20150830T124101Z - 5 min.)"
+         (20150830T125101Z - 15 min.)"
     );
-    let early = verify(-301).unwrap_err();
+    let early = verify(-901).unwrap_err();
     assert_eq!(
         early.message(),
         "Signature not yet current: 20150830T123600Z is still later than 20150830T123559Z \
-         (20150830T123059Z + 5 min.)"
+         (20150830T122059Z + 15 min.)"
     );
 }
 

@@ -643,9 +643,7 @@ fn the_size_of_an_update_is_what_it_writes_and_a_cost_for_each_action() {
             .cloned()
             .collect();
         let update = update(text, &used);
-        let old = item(&[("a", n("1")), ("l", l(&[s("x")])), ("t", s("old"))]);
-        let new = update.apply(Some(&old), &key()).unwrap().item;
-        assert_eq!(update.size_bytes(new.as_ref()), size, "{text}");
+        assert_eq!(update.size_bytes(), size, "{text}");
     };
     check("SET t = :s", 3 + 19 + 1 + 4);
     check("SET t = :s, tt = :s", 3 + 19 + 1 + 4 + 19 + 2 + 4);
@@ -666,6 +664,6 @@ fn the_least_size_of_an_update_is_that_of_the_values_that_it_brings() {
     let large = s(&"x".repeat(1000));
     for text in ["SET a = :v", "SET a = if_not_exists(b, :v)"] {
         let update = update(text, &[(":v", large.clone())]);
-        assert!(update.size_bytes(None) > 1000, "{text}");
+        assert!(update.size_bytes() > 1000, "{text}");
     }
 }

@@ -106,7 +106,7 @@ impl Parser<'_> {
                 self.expect_word("AND")?;
                 Condition::Between(value, low, self.operand("BETWEEN")?)
             }
-            "IN" => membership(into_operand(left, "IN")?, self.candidates()?),
+            "IN" => membership(left, self.candidates()?)?,
             "IS" if !is_negated => self.type_test(into_operand(left, "IS")?)?,
             "LIKE" => {
                 return Err(unsupported_operator("Condition", "LIKE"));
@@ -117,7 +117,7 @@ impl Parser<'_> {
     }
 
     /// `[a, b]` or `(a, b)`.
-    fn candidates(&mut self) -> Parsed<Vec<Operand>> {
+    fn candidates(&mut self) -> Parsed<Vec<Node>> {
         self.enter()?;
         let close = if self.eat("[") {
             "]"
@@ -128,9 +128,9 @@ impl Parser<'_> {
         } else {
             return Err(self.unexpected_term());
         };
-        let mut candidates = vec![self.operand("IN")?];
+        let mut candidates = vec![self.term()?];
         while self.eat(",") {
-            candidates.push(self.operand("IN")?);
+            candidates.push(self.term()?);
         }
         self.expect(close)?;
         self.leave();
@@ -179,9 +179,14 @@ impl Parser<'_> {
     }
 
     fn operand(&mut self, operator: &str) -> Parsed<Operand> {
+        into_operand(self.term()?, operator)
+    }
+
+    /// Reads a primary that no arithmetic follows.
+    fn term(&mut self) -> Parsed<Node> {
         let node = self.primary()?;
         self.refuse_arithmetic()?;
-        into_operand(node, operator)
+        Ok(node)
     }
 
     /// Reads a group in brackets, a function, a path or a value.
@@ -236,14 +241,29 @@ impl Parser<'_> {
 }
 
 /// An `IN`. With a single candidate it is an equality, which can name a key.
-fn membership(value: Operand, mut candidates: Vec<Operand>) -> Condition {
-    match candidates.pop() {
-        Some(only) if candidates.is_empty() => Condition::Compare(Comparator::Equal, value, only),
-        last => {
-            candidates.extend(last);
-            Condition::In(value, candidates)
+///
+/// A condition function is a value of the type BOOL. It is compared as with `=`, and the results are joined by `OR`.
+fn membership(value: Node, candidates: Vec<Node>) -> Parsed<Condition> {
+    let value = into_operand(value, "IN")?;
+    let mut operands = Vec::new();
+    let mut any = Vec::new();
+    for candidate in candidates {
+        match candidate {
+            Node::Operand(operand) => operands.push(*operand),
+            // The value is written for each such candidate, so it must be short.
+            function @ Node::Condition(_) if matches!(value, Operand::Path(_)) => {
+                let value = Node::Operand(Box::new(value.clone()));
+                push_or(compared(value, Comparator::Equal, function)?, &mut any);
+            }
+            Node::Condition(_) => return Err(wrong_type("IN", "BOOL")),
         }
     }
+    let listed = match <[Operand; 1]>::try_from(operands) {
+        Ok([only]) => Some(Condition::Compare(Comparator::Equal, value, only)),
+        Err(operands) => (!operands.is_empty()).then_some(Condition::In(value, operands)),
+    };
+    any.extend(listed);
+    Ok(<[Condition; 1]>::try_from(any).map_or_else(Condition::Or, |[only]| only))
 }
 
 /// A function call, which must have `arity` arguments.

@@ -453,6 +453,8 @@ fn a_condition_function_is_a_boolean_and_keys_are_never_null() {
     };
     let equal = "(attribute_exists(s) AND f = true) OR (NOT attribute_exists(s) AND f = false)";
     same("f = attribute_exists(s)", equal);
+    same("f IN [attribute_exists(s)]", equal);
+    same("f IN [attribute_exists(s), 1, 2]", &format!("{equal} OR f IN [1, 2]"));
     same("attribute_exists(s) <> f", &format!("NOT ({equal})"));
     same("pk = 'a' ORDER BY sk DESC NULLS LAST, pk NULLS FIRST", "pk = 'a' ORDER BY sk DESC, pk");
 }
