@@ -14,7 +14,7 @@ from conftest import ROOT
 UNKNOWN_KEY = "UnrecognizedClientException"
 AS_COMPONENT = {"x-amz-stator-caller": "self"}
 # These need rights on tables instead of an action of the admin API.
-ROUTES_OF_TABLES = ("/v1/tables/{name}/hot-keys", "/v1/usage")
+ROUTES_OF_TABLES = ("/v1/tables/{name}/hot-keys", "/v1/tables/{name}/advice", "/v1/usage")
 
 
 @pytest.fixture(scope="module")

@@ -389,6 +389,7 @@ def test_the_grid_shows_loading_index_keys_and_trees_and_is_emptied(page: Page, 
     press(tree, "Show more of 10")
     expect(tree.locator(".is-N")).to_have_count(60)
 
+    page.get_by_role("link", name="Settings").click()
     press(page, "Delete all items")
     dialog(page).get_by_role("textbox").fill(name)
     press(dialog(page), "Delete all items")

@@ -4,10 +4,12 @@ import os
 import re
 import shlex
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import boto3
 import pytest
+from cli_support import Stator
 from console_support import (
     HOSTILE,
     code,
@@ -354,3 +356,75 @@ def test_a_replica_is_added_followed_and_deleted(page: Page, dev: "Dev") -> None
     expect(page.get_by_text("No replicas")).to_be_visible()
     until(page, lambda: name not in remote.list_tables()["TableNames"])
     assert dev.items(name) == [key("a")]
+
+
+def test_a_similar_table_has_encryption_vectors_and_keys_of_several_attributes(
+    page: Page, dev: "Dev", tmp_path: Path
+) -> None:
+    name, copy, by_manifest = new_name(), new_name(), new_name()
+    flags = "id --vector-index by-text=text,3,hash=shop --encryption managed"
+    Stator(f"--endpoint={dev.url}")("create-table", name, *flags.split())
+    visit(page, dev.url, f"tables/{name}/indexes")
+    press(page, "Create index")
+    labelled(dialog(page), "Partition key").fill("tenant")
+    labelled(dialog(page), "Sort key").fill("day")
+    for part, attribute in (("partition", "region"), ("sort", "n")):
+        press(dialog(page), f"Extend {part} key")
+        labelled(dialog(page), f"{part.title()} key attribute 2").fill(attribute)
+    labelled(dialog(page), "Type of sort key attribute 2").select_option("N")
+    press(dialog(page), "Create index")
+    expect(page.get_by_role("row", name="by-tenant-day")).to_contain_text(re.compile("Active.*tenant.*region.*day.*n N"))
+
+    for n in "12":
+        item = {"id": n, "tenant": "a", "region": "b", "day": "c"}
+        dev.client.put_item(TableName=name, Item={key: {"S": text} for key, text in item.items()} | {"n": {"N": n}})
+    page.get_by_role("link", name="by-tenant-day").click()
+    page.get_by_role("radio", name="Query").check()
+    values = {"Partition key": "a", "Partition key attribute 2": "b", "Sort key": "c", "Sort key attribute 2": "2"}
+    for label, value in values.items():
+        labelled(page, f"{label} value").fill(value)
+    press(page, "Run")
+    expect(page.get_by_role("status").filter(has_text="scanned")).to_contain_text("1–1 of 1")
+
+    page.get_by_role("link", name="Settings").click()
+    page.get_by_role("link", name="Create similar").click()
+    expect(page.get_by_text("It does not copy: items, resource policy")).to_be_visible()
+    expect(page.get_by_role("radio", name="Managed key")).to_be_checked()
+    labelled(page, "Table name").fill(by_manifest)
+    apply(dev, code(page, "Manifest"), tmp_path)
+    labelled(page, "Table name").fill(copy)
+    screenshot(page, "create-similar")
+    press(page, "Create table")
+    expect(page.get_by_text("This table has no items yet")).to_be_visible()
+
+    def settings(table: str) -> list[object]:
+        found = dev.client.describe_table(TableName=table)["Table"]
+        vectors = [(index["Dimensions"], index["SearchSchema"]) for index in found["VectorIndexes"]]
+        return [found["GlobalSecondaryIndexes"][0]["KeySchema"], vectors, found["SSEDescription"]["KMSMasterKeyArn"]]
+
+    assert settings(copy) == settings(by_manifest) == settings(name)
+    page.get_by_role("link", name="Settings").click()
+    press(page, "Change Encryption key")
+    dialog(page).get_by_role("radio", name=re.compile("^Master key")).check()
+    press(dialog(page), "Save")
+    until(page, lambda: "SSEDescription" not in dev.client.describe_table(TableName=copy)["Table"])
+
+
+def test_the_advice_shows_its_evidence_and_one_copy_is_not_called_replicated(page: Page, dev: "Dev") -> None:
+    name = dev.table()
+    visit(page, dev.url, f"tables/{name}/advice")
+    expect(page.get_by_text("Nothing stands out")).to_be_visible()
+    [partition_key] = [key["AttributeName"] for key in dev.client.describe_table(TableName=name)["Table"]["KeySchema"]]
+    for first in range(0, 500, 25):
+        puts = [{"PutRequest": {"Item": {partition_key: {"S": str(number)}}}} for number in range(first, first + 25)]
+        dev.client.batch_write_item(RequestItems={name: puts})
+    for _ in range(40):
+        dev.client.scan(TableName=name, FilterExpression="attribute_exists(rare)")
+    page.reload()
+    expect(page.get_by_role("region", name="Filters discard")).to_contain_text("read 20000 items, and returned 0")
+    screenshot(page, "advice")
+
+    visit(page, dev.url, "cluster")
+    expect(page.get_by_text("One copy").first).to_be_visible()
+    expect(page.get_by_text(re.compile("fully replicated", re.IGNORECASE))).to_have_count(0)
+    assert "each with only one copy" in Stator(f"--endpoint={dev.url}")("status").out

@@ -30,7 +30,7 @@ pub use self::cluster::{
     TablesOptions,
 };
 pub use self::connection::{Connection, Invocation, KubernetesOptions};
-pub use self::figures::{TopOptions, UsageOptions};
+pub use self::figures::{AdviseOptions, TopOptions, UsageOptions};
 pub use self::gateway::GatewayOptions;
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
@@ -44,7 +44,7 @@ pub use self::plan::{PlanOptions, StreamView};
 pub use self::regions::{OwnAddress, PeerCommand, ReplicaCommand, TableAndRegion};
 pub use self::security::{AuditCommand, KeysCommand, VerifyOptions};
 pub use self::tables::{
-    Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, Switch,
+    Capacity, CreateTableOptions, DeleteTableOptions, IndexArgument, KeyArgument, MaxUnits, Switch,
     TableSettingsOptions, UpdateTableOptions, VectorIndexArgument,
 };
 pub use self::trigger::{TriggerCommand, TriggerName, TriggerRunOptions, TriggerSettingsOptions};
@@ -84,6 +84,8 @@ pub enum Command {
     DeleteTable(DeleteTableOptions),
     /// Show the most used and most throttled keys of a table.
     Top(TopOptions),
+    /// Name what costs a table more than it should, with the evidence.
+    Advise(AdviseOptions),
     /// Show read units, write units and size for each table and day.
     Usage(UsageOptions),
     /// Read one item.
@@ -185,7 +187,7 @@ pub struct ImportOptions {
     /// The table. It must exist.
     #[arg(value_name = "TABLE")]
     first: PathBuf,
-    /// The files, or folders of Parquet files; `-` is standard input.
+    /// The files, or folders of files in one format; `-` is standard input.
     #[arg(required_unless_present = "table")]
     files: Vec<PathBuf>,
     /// The table, in place of the first argument.
@@ -212,8 +214,9 @@ pub struct ImportOptions {
     /// CSV: strip the apostrophes that `export --format spreadsheet` puts in front of formulas.
     #[arg(long)]
     pub apostrophes: bool,
-    /// Parquet: how many decimal places timestamps get. Default: fixed, unless the table has keys in the short spelling; then you must choose.
-    #[arg(long, value_enum, value_name = "SPELLING")]
+    /// The decimal places of times from Parquet and from folder names: `fixed` for those of the unit, `short` for no trailing zeros, or
+    /// 0 to 9 for keys. Default: keys follow the table, and other times are `fixed`.
+    #[arg(long, value_name = "SPELLING")]
     pub timestamps: Option<Timestamps>,
     /// Parquet: treat NaN as NULL. Default: its row is left out.
     #[arg(long)]
@@ -239,12 +242,27 @@ pub struct ImportOptions {
 }
 
 /// The spelling of imported timestamps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timestamps {
     /// As many as the column's unit has, so that they sort by time: 12:00:00.100Z.
     Fixed,
     /// Without trailing zeros, as in release 0.4: 12:00:00.1Z.
     Short,
+    /// Keys get so many, and more where a time needs them. Other times are as with `Fixed`.
+    Places(usize),
+}
+
+impl std::str::FromStr for Timestamps {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match (text, text.parse()) {
+            ("fixed", _) => Ok(Self::Fixed),
+            ("short", _) => Ok(Self::Short),
+            (_, Ok(places @ 0..=9)) => Ok(Self::Places(places)),
+            _ => Err("write fixed, short, or 0 to 9 decimal places"),
+        }
+    }
 }
 
 impl ImportOptions {

@@ -11,6 +11,7 @@
 
 mod access;
 mod advice;
+mod advise;
 mod audit;
 mod backups;
 mod choose_state;

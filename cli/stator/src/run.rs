@@ -20,8 +20,8 @@ use crate::exit_code::{self, WRONG_FLAGS};
 use crate::output::say;
 use crate::target::Target;
 use crate::{
-    access, audit, backups, choose_state, console, export, gateway, import, items, keys, logs,
-    maintenance, migrate, peer, plan, recover, replica, report, status, tables, top, trigger,
+    access, advise, audit, backups, choose_state, console, export, gateway, import, items, keys,
+    logs, maintenance, migrate, peer, plan, recover, replica, report, status, tables, top, trigger,
     usage,
 };
 
@@ -93,6 +93,7 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
         Command::UpdateTable(options) => tables::update(&short().await?.api, options).await,
         Command::DeleteTable(options) => tables::delete(&short().await?, options, &tasks).await,
         Command::Top(options) => top::run(&short().await?, options).await,
+        Command::Advise(options) => advise::run(&short().await?, options).await,
         Command::Usage(options) => Box::pin(usage::run(&target, options)).await,
         Command::Backup(options) => backups::create(&short().await?.api, options).await,
         Command::Backups(options) => backups::list(&short().await?.api, options).await,

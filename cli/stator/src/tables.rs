@@ -75,6 +75,9 @@ fn details(described: &Value, expiry: Option<&Value>, backups: Option<&Value>) -
     });
     let protection = if is_on("/DeletionProtectionEnabled") { "on" } else { "off" };
     let created = described.get("CreationDateTime").and_then(Value::as_f64);
+    let key = text("/SSEDescription/KMSMasterKeyArn");
+    let key = key.unwrap_or("the master key, if the cluster has one");
+    let class = text("/TableClassSummary/TableClass").unwrap_or("STANDARD");
     let facts = [
         ("Name", table.table_name.clone()),
         ("Status", table.table_status.clone()),
@@ -89,11 +92,11 @@ fn details(described: &Value, expiry: Option<&Value>, backups: Option<&Value>) -
             backups.and_then(recovery).unwrap_or_else(|| "unknown".to_owned()),
         ),
         ("Deletion protection", protection.to_owned()),
+        ("Table class", class.to_owned()),
+        ("Encryption key", key.to_owned()),
         ("Created", created.map(time).unwrap_or_default()),
         ("ARN", text("/TableArn").unwrap_or_default().to_owned()),
     ];
-    let key = text("/SSEDescription/KMSMasterKeyArn").map(|arn| ("Encryption key", arn.to_owned()));
-    let facts = facts.into_iter().chain(key);
     let facts = grid(&[], facts.map(|(name, value)| [format!("{name}:"), value]));
     let index_row = |index: &Index, kind: &str| {
         let projection = index.projection.get("ProjectionType").and_then(Value::as_str);
@@ -157,7 +160,14 @@ fn recovery(backups: &Value) -> Option<String> {
 
 fn capacity(described: &Value) -> String {
     match requests::capacity_of(described) {
-        Capacity::OnDemand => "on demand".to_owned(),
+        Capacity::OnDemand => {
+            let most = |kind: &str, unit: &str| {
+                let pointer = format!("/OnDemandThroughput/Max{kind}RequestUnits");
+                Some(format!(", at most {} {unit}", described.pointer(&pointer)?.as_u64()?))
+            };
+            let limits = [most("Read", "RCU"), most("Write", "WCU")];
+            limits.into_iter().flatten().fold("on demand".to_owned(), |text, limit| text + &limit)
+        }
         Capacity::Provisioned { read, write } => format!("{read} RCU, {write} WCU"),
     }
 }

@@ -19,6 +19,7 @@
 
 use serde::{Deserialize, Serialize};
 
+mod advice;
 mod backup_copy;
 mod cause;
 mod encryption;
@@ -36,6 +37,7 @@ mod space;
 pub mod text;
 mod world;
 
+pub use advice::{Advice, AdviceResponse};
 pub use backup_copy::BackupCopyResponse;
 pub use cause::{NodeCause, UnfitCause};
 pub use encryption::{AdoptKeyResponse, EncryptionState, EncryptionStatus, RotateKeyResponse};

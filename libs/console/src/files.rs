@@ -84,6 +84,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = assets![
     "js/pages/tables.js",
     "js/pages/transfers.js",
     "js/sidebar.js",
+    "js/tables/advice-tab.js",
     "js/tables/backups-tab.js",
     "js/tables/change.js",
     "js/tables/fields.js",

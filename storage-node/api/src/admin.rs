@@ -96,6 +96,7 @@ impl Admin {
             .route("/v1/tables/{name}/partitions", Read, get(partitions))
             .route("/v1/tables/{name}/pack", PackTable, post(pack_table))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
+            .route("/v1/tables/{name}/advice", OfTables, get(figures::advice))
             .route("/v1/tables/{name}/trim-stream", TrimStream, post(streams::trim))
             .route("/v1/tables/{name}/trim-stream/preview", TrimStream, post(streams::preview))
             .route("/v1/usage", OfTables, get(figures::usage))

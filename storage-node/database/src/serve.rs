@@ -178,6 +178,10 @@ impl Database {
                 let rules = self.throughput.hot_keys.counted(ask).await;
                 Ok(DataAnswer::Figures(FiguresAnswer::HotKeys(rules)))
             }
+            FiguresRequest::Activity(storage_ids) => {
+                let (seconds, counts) = self.throughput.activity.counted(&storage_ids);
+                Ok(DataAnswer::Figures(FiguresAnswer::Activity { seconds, counts }))
+            }
             FiguresRequest::SaveUsage => self.usage.save_with_sizes().await.map(done),
             FiguresRequest::BookUsage { booking, deadline_millis } => {
                 self.usage.book_as_leader(&booking, deadline_in(deadline_millis)).await.map(done)

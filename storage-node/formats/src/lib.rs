@@ -81,6 +81,8 @@ impl FormatLevel {
 
     /// From this level on, the catalog lists the groups that coordinate tokens (ADR 0099).
     pub const COORDINATORS: Self = Self(5);
+    /// From this level on, a node can be asked for the activity of a table (ADR 0101).
+    pub const ACTIVITY: Self = Self(5);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.

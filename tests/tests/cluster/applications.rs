@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use stator_admin_api::AdviceResponse;
 use stator_tests::applications::{Nodes, Progress, Running};
 use stator_tests::node_processes::{NodeProcesses, program};
 use stator_workloads::{Settings, Workload};
@@ -47,5 +49,44 @@ async fn every_workload_gets_correct_answers_through_a_kill() -> Result<()> {
         application.delete_items(&nodes).await?;
     }
     assert!(progress.totals().unknowns > 0, "the kill has hit no request");
+    Ok(())
+}
+
+/// Returns the kinds of advice for all tables.
+async fn all_advice(cluster: &NodeProcesses) -> Result<Vec<String>> {
+    let tables = cluster.client(0).call_until_ok("ListTables", &json!({}), START_LIMIT).await?;
+    let mut kinds = Vec::new();
+    for name in tables["TableNames"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        let path = format!("/v1/tables/{name}/advice");
+        let answer = cluster.admin(0).admin(http::Method::GET, &path).await?;
+        let answer: AdviceResponse = serde_json::from_value(answer)?;
+        kinds.extend(answer.advice.into_iter().map(|advice| advice.kind));
+    }
+    Ok(kinds)
+}
+
+/// `counter` and `jobs` have a hot key by design, and `documents` rewrites wide items.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "cargo xtask test --extended"]
+async fn the_well_designed_workloads_get_no_advice_and_the_documents_do() -> Result<()> {
+    let _alone = alone().await;
+    let folder = tempfile::tempdir()?;
+    let cluster = NodeProcesses::start(folder.path(), 1)?;
+    cluster.wait_ready(0, START_LIMIT).await?;
+    let nodes = Nodes::of(&cluster);
+    let usual = |workload| Settings { clients: 8, ..Settings::new(workload, 1) };
+    let sound = [Workload::Sessions, Workload::Orders, Workload::Transfers, Workload::Series];
+    let documents = Settings { item_bytes: 10_000, ..usual(Workload::Documents) };
+    let runs = [(sound.map(usual).to_vec(), vec![]), (vec![documents], vec!["WideRewrites"])];
+    for (settings, expected) in runs {
+        let mut running = Running::start(&nodes, &settings).await?;
+        let progress = running.progress();
+        // Each rule needs a thousand cases.
+        while progress.writes_min() < 1_500 {
+            running.beside(write_more(&progress)).await?;
+        }
+        running.stop().await?;
+        assert_eq!(all_advice(&cluster).await?, expected);
+    }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The flags of `top` and `usage`.
+//! The flags of `top`, `advise` and `usage`.
 
 use clap::{Args, value_parser};
 
@@ -18,6 +18,16 @@ pub struct TopOptions {
     /// Keys in each list, up to 100.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=100))]
     pub limit: u64,
+    /// The output format.
+    #[arg(long, short, value_enum, default_value = "table")]
+    pub output: Output,
+}
+
+/// The flags of `stator advise`.
+#[derive(Debug, Args)]
+pub struct AdviseOptions {
+    /// The table.
+    pub table: String,
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: Output,

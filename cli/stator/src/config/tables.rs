@@ -13,10 +13,11 @@ use stator_model::table::{
 const CREATE_EXAMPLES: &str = "Examples:
   stator create-table users id
   stator create-table orders customerId orderId --index byStatus=status,total:N --ttl expiresAt
+  stator create-table sales id --index byDay=hash=tenant,hash=region,day,include=total --encryption managed
   stator create-table docs id --vector-index byText=embedding,384,cosine,hash=tenant,filter=year:N";
 
 const STREAMS: [&str; 5] = ["keys-only", "new-image", "old-image", "new-and-old-images", "off"];
-const CHANGES: [&str; 9] = [
+const CHANGES: [&str; 13] = [
     "vector_index",
     "index",
     "delete_index",
@@ -26,6 +27,10 @@ const CHANGES: [&str; 9] = [
     "pitr",
     "deletion_protection",
     "insights",
+    "max_units",
+    "encryption",
+    "table_class",
+    "tag",
 ];
 
 /// The flags of `stator create-table`.
@@ -38,8 +43,8 @@ pub struct CreateTableOptions {
     pub partition_key: KeyArgument,
     /// Written like the partition key.
     pub sort_key: Option<KeyArgument>,
-    /// Add a local index that projects all attributes.
-    #[arg(long, value_name = "NAME=SORT_KEY")]
+    /// Add a local index. It takes the projection options of --index.
+    #[arg(long, value_name = "NAME=SORT_KEY[,OPTIONS]")]
     pub local_index: Vec<IndexArgument>,
     /// The settings of the new table.
     #[command(flatten)]
@@ -69,15 +74,29 @@ pub struct UpdateTableOptions {
 /// The flags that `create-table` and `update-table` share.
 #[derive(Debug, Args)]
 pub struct TableSettingsOptions {
-    /// Add a global index that projects all attributes.
-    #[arg(long, value_name = "NAME=KEY[,SORT_KEY]")]
+    /// Add a global index. The first key is the partition key, or else each hash=KEY is a part of it. The other keys are the sort key.
+    /// It projects all attributes, unless it has projection=keys-only, or include=ATTRIBUTE for each attribute.
+    #[arg(long, value_name = "NAME=KEY[,SORT_KEY][,OPTIONS]")]
     pub index: Vec<IndexArgument>,
-    /// Create a vector index with all attributes. The options are cosine (the default), euclidean or dot-product, hash=KEY, and several filter=KEY.
+    /// Create a vector index. The options are cosine (the default), euclidean or dot-product, hash=KEY, several filter=KEY, and the
+    /// projection options of --index.
     #[arg(long, value_name = "NAME=ATTRIBUTE,DIMENSIONS[,OPTIONS]")]
     pub vector_index: Vec<VectorIndexArgument>,
     /// `on-demand`, or read and write capacity units such as 100,20. Global indexes without units get the table's.
     #[arg(long)]
     pub capacity: Option<Capacity>,
+    /// The most read and write units a second of an on-demand table, such as 1000,200, or `off`.
+    #[arg(long, value_name = "READ,WRITE")]
+    pub max_units: Option<MaxUnits>,
+    /// The key that protects the table: `master`, `managed`, or the name or ARN of your own key in the key service.
+    #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub encryption: Option<String>,
+    /// The table class. `infrequent-access` compresses items.
+    #[arg(long, value_parser = ["standard", "infrequent-access"])]
+    pub table_class: Option<String>,
+    /// Set a tag.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
+    pub tag: Vec<(String, String)>,
     /// What the table's stream records.
     #[arg(long, value_parser = STREAMS)]
     pub stream: Option<String>,
@@ -125,6 +144,10 @@ pub enum Capacity {
     },
 }
 
+/// The value of `--max-units`: the read and write units, or `None` for no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MaxUnits(pub Option<(u64, u64)>);
+
 /// A key attribute as typed: `NAME` or `NAME:TYPE`.
 #[derive(Clone, Debug)]
 pub struct KeyArgument {
@@ -139,8 +162,12 @@ pub struct KeyArgument {
 pub struct IndexArgument {
     /// The name of the index.
     pub name: String,
-    /// The partition key and the optional sort key of a global index, or the sort key of a local one.
+    /// The attributes of the partition key and then of the sort key. A local index has only its sort key here.
     pub keys: Vec<KeyArgument>,
+    /// How many of `keys` are the partition key of a global index.
+    pub partition_keys: usize,
+    /// The attributes that the index has beside the keys.
+    pub projection: Projection,
 }
 
 /// The parsed value of `--vector-index`.
@@ -168,6 +195,7 @@ impl FromStr for VectorIndexArgument {
         };
         let (mut distance_function, mut search_schema, mut keys) =
             (DistanceFunction::Cosine, Vec::new(), Vec::new());
+        let (projection, parts) = split_projection(parts)?;
         for part in parts {
             match (part.split_once('='), part.to_ascii_lowercase().as_str()) {
                 (None, "cosine") => distance_function = DistanceFunction::Cosine,
@@ -190,7 +218,7 @@ impl FromStr for VectorIndexArgument {
                 }
                 _ => {
                     return Err(
-                        "the options are cosine, euclidean, dot-product, hash=KEY and filter=KEY",
+                        "the options are cosine, euclidean, dot-product, hash=KEY, filter=KEY, projection=keys-only and include=ATTRIBUTE",
                     );
                 }
             }
@@ -203,12 +231,44 @@ impl FromStr for VectorIndexArgument {
                 vector_attribute,
                 dimensions,
                 distance_function,
-                projection: Projection::All,
+                projection,
                 search_schema,
             },
             keys,
         })
     }
+}
+
+/// Takes the options `projection=` and `include=` out of the parts of an index.
+fn split_projection<'a>(
+    parts: impl Iterator<Item = &'a str>,
+) -> Result<(Projection, Vec<&'a str>), &'static str> {
+    let mut projection = None;
+    let mut others = Vec::new();
+    for part in parts {
+        match (part.split_once('='), &mut projection) {
+            (Some(("projection", "all")), None) => projection = Some(Projection::All),
+            (Some(("projection", "keys-only")), None) => projection = Some(Projection::KeysOnly),
+            (Some(("include", name)), None) => {
+                projection = Some(Projection::Include(vec![name.to_owned()]));
+            }
+            (Some(("include", name)), Some(Projection::Include(names))) => {
+                names.push(name.to_owned())
+            }
+            (Some(("projection" | "include", _)), _) => {
+                return Err(
+                    "write projection=all, projection=keys-only, or else include=ATTRIBUTE for each attribute",
+                );
+            }
+            _ => others.push(part),
+        }
+    }
+    Ok((projection.unwrap_or(Projection::All), others))
+}
+
+fn tag(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, such as team=shop")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// The service would refuse a wrong name only after `update-table` has deleted other indexes.
@@ -229,6 +289,18 @@ impl FromStr for Capacity {
         {
             Some((Ok(read @ 1..), Ok(write @ 1..))) => Ok(Self::Provisioned { read, write }),
             _ => Err("write on-demand, or read and write capacity units such as 100,20"),
+        }
+    }
+}
+
+impl FromStr for MaxUnits {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(Capacity::Provisioned { read, write }) => Ok(Self(Some((read, write)))),
+            _ if text == "off" => Ok(Self(None)),
+            _ => Err("write off, or read and write units such as 1000,200"),
         }
     }
 }
@@ -256,7 +328,11 @@ impl FromStr for IndexArgument {
         let (name, keys) =
             text.split_once('=').ok_or("write the name and the key, such as byTotal=total:N")?;
         check_index_name(name)?;
-        let keys = keys.split(',').map(|key| key.trim().parse()).collect::<Result<_, _>>()?;
-        Ok(Self { name: name.to_owned(), keys })
+        let (projection, parts) = split_projection(keys.split(',').map(str::trim))?;
+        let of_partition = parts.iter().filter_map(|part| part.strip_prefix("hash="));
+        let others = parts.iter().copied().filter(|part| !part.starts_with("hash="));
+        let partition_keys = of_partition.clone().count().max(1);
+        let keys = of_partition.chain(others).map(str::parse).collect::<Result<_, _>>()?;
+        Ok(Self { name: name.to_owned(), keys, partition_keys, projection })
     }
 }

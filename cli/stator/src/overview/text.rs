@@ -127,6 +127,11 @@ fn summary(seen: &Seen) -> String {
             0 => String::new(),
             count => format!(", {count} without a leader"),
         };
+        let has_one_copy = cluster.groups.iter().all(|group| group.voters.len() == 1);
+        let groups = match cluster.groups.len() {
+            all @ 1.. if has_one_copy => format!("{all}, each with only one copy{leaderless}"),
+            all => format!("{whole} of {all} fully replicated{leaderless}"),
+        };
         let backups = match &cluster.backup_store {
             // Only the leader of the meta group knows.
             None if !has_catalog_leader => "unknown".to_owned(),
@@ -136,7 +141,7 @@ fn summary(seen: &Seen) -> String {
         facts.extend([
             ("Cluster", format!("{} in {}", cluster.cluster_id, cluster.region)),
             ("Nodes", format!("{ready} of {} ready", cluster.nodes.len())),
-            ("Groups", format!("{whole} of {} fully replicated{leaderless}", cluster.groups.len())),
+            ("Groups", groups),
             ("Backups", backups),
         ]);
         let location = cluster.backup_store.as_ref().and_then(|store| store.location.clone());

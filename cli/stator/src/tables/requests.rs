@@ -6,7 +6,8 @@ use stator_model::ScalarType;
 use stator_model::table::AttributeDefinition;
 
 use crate::config::{
-    Capacity, CreateTableOptions, KeyArgument, Switch, TableSettingsOptions, UpdateTableOptions,
+    Capacity, CreateTableOptions, IndexArgument, KeyArgument, MaxUnits, Switch,
+    TableSettingsOptions, UpdateTableOptions,
 };
 use crate::table::Description;
 
@@ -28,18 +29,20 @@ pub(super) fn create(options: &CreateTableOptions) -> Result<Vec<Step>> {
         .chain(local_index)
         .flat_map(|index| &index.keys)
         .chain(settings.vector_index.iter().flat_map(|index| &index.keys));
-    let global = settings.index.iter().map(|new| index(&new.name, &new.keys, throughput(capacity)));
-    let local = local_index
-        .iter()
-        .map(|new| index(&new.name, [partition_key].into_iter().chain(&new.keys), None));
+    let global = settings.index.iter().map(|new| index(new, None, throughput(capacity)));
+    let local = local_index.iter().map(|new| index(new, Some(partition_key), None));
     let request = json!({
-        "KeySchema": key_schema(keys()),
+        "KeySchema": key_schema(keys(), 1),
         "AttributeDefinitions": definitions(keys().chain(index_keys), &[])?,
         "GlobalSecondaryIndexes": unless_empty(global),
         "LocalSecondaryIndexes": unless_empty(local),
         "VectorIndexes": unless_empty(settings.vector_index.iter().map(|new| json!(new.index))),
         "BillingMode": billing_mode(capacity),
         "ProvisionedThroughput": throughput(capacity),
+        "OnDemandThroughput": settings.max_units.filter(|most| most.0.is_some()).map(max_units),
+        "SSESpecification": settings.encryption.as_deref().map(encryption),
+        "TableClass": settings.table_class.as_deref().map(table_class),
+        "Tags": tags(settings),
         "StreamSpecification": settings.stream.as_deref().map(stream),
         "DeletionProtectionEnabled": settings.deletion_protection.map(|switch| switch == Switch::On),
     });
@@ -80,30 +83,11 @@ pub(super) fn update(
         });
         push(request, "capacity changed");
     }
-    let keys = settings
-        .index
-        .iter()
-        .flat_map(|index| &index.keys)
-        .chain(settings.vector_index.iter().flat_map(|index| &index.keys));
-    let kept = description.indexes().filter(|index| !delete_index.contains(&index.index_name));
-    let vectors =
-        description.vector_indexes.iter().filter(|it| !delete_index.contains(&it.index.index_name));
-    let used = kept
-        .flat_map(|index| &index.key_schema)
-        .chain(&description.key_schema)
-        .map(|key| key.attribute_name.as_str());
-    let used: Vec<_> = used.chain(vectors.flat_map(|it| it.index.search_attributes())).collect();
-    // An attribute may get another type if only deleted indexes use it.
-    let mut known = description.attribute_definitions.clone();
-    known.retain(|AttributeDefinition { attribute_name: name, .. }| {
-        used.contains(&name.as_str())
-            || !keys.clone().any(|key| key.name == *name && key.scalar_type.is_some())
-    });
-    let defined = definitions(keys, &known)?;
+    let defined = definitions_after(options, &description)?;
     for new in &settings.index {
         let request = json!({
             "AttributeDefinitions": definitions(&new.keys, &defined)?,
-            "GlobalSecondaryIndexUpdates": [{"Create": index(&new.name, &new.keys, units.clone())}],
+            "GlobalSecondaryIndexUpdates": [{"Create": index(new, None, units.clone())}],
         });
         push(request, &format!("index {} created", new.name));
     }
@@ -123,6 +107,23 @@ pub(super) fn update(
             json!({"DeletionProtectionEnabled": switch == Switch::On}),
             &switched("deletion protection", switch == Switch::On),
         );
+    }
+    if let Some(most) = settings.max_units {
+        push(json!({"OnDemandThroughput": max_units(most)}), "maximum units changed");
+    }
+    // The service refuses a change to the master key if the table has it already.
+    let has_other_key = described.get("SSEDescription").is_some();
+    if let Some(key) =
+        settings.encryption.as_deref().filter(|key| *key != "master" || has_other_key)
+    {
+        push(json!({"SSESpecification": encryption(key)}), "encryption key changed");
+    }
+    if let Some(class) = settings.table_class.as_deref().map(table_class) {
+        push(json!({"TableClass": class}), "table class changed");
+    }
+    if let Some(tags) = tags(settings) {
+        let request = json!({"ResourceArn": described.get("TableArn"), "Tags": tags});
+        steps.push(Step { operation: "TagResource", request, done: "tags set".to_owned() });
     }
     steps.extend(ttl_and_recovery(table, settings, ttl));
     steps.extend(insights(options));
@@ -219,22 +220,71 @@ fn definitions<'k>(
     Ok(definitions)
 }
 
-fn key_schema<'k>(keys: impl IntoIterator<Item = &'k KeyArgument>) -> Value {
-    let roles = ["HASH"].into_iter().chain(std::iter::repeat("RANGE"));
+/// The first `partition_keys` of `keys` are the partition key.
+fn key_schema<'k>(keys: impl IntoIterator<Item = &'k KeyArgument>, partition_keys: usize) -> Value {
+    let roles = std::iter::repeat_n("HASH", partition_keys).chain(std::iter::repeat("RANGE"));
     roles.zip(keys).map(|(role, key)| json!({"AttributeName": key.name, "KeyType": role})).collect()
 }
 
-fn index<'k>(
-    name: &str,
-    keys: impl IntoIterator<Item = &'k KeyArgument>,
-    throughput: Option<Value>,
-) -> Value {
+/// `table_key` is the table's partition key for a local index, and `None` for a global one.
+fn index(new: &IndexArgument, table_key: Option<&KeyArgument>, throughput: Option<Value>) -> Value {
     let members = [
-        ("IndexName", json!(name)),
-        ("KeySchema", key_schema(keys)),
-        ("Projection", json!({"ProjectionType": "ALL"})),
+        ("IndexName", json!(new.name)),
+        ("KeySchema", key_schema(table_key.into_iter().chain(&new.keys), new.partition_keys)),
+        ("Projection", json!(new.projection)),
     ];
     members.into_iter().chain(throughput.map(|units| ("ProvisionedThroughput", units))).collect()
+}
+
+/// Returns the attribute definitions that the table has once the indexes of `options` are deleted and created.
+fn definitions_after(
+    options: &UpdateTableOptions,
+    description: &Description,
+) -> Result<Vec<AttributeDefinition>> {
+    let UpdateTableOptions { delete_index, settings, .. } = options;
+    let keys = settings
+        .index
+        .iter()
+        .flat_map(|index| &index.keys)
+        .chain(settings.vector_index.iter().flat_map(|index| &index.keys));
+    let kept = description.indexes().filter(|index| !delete_index.contains(&index.index_name));
+    let vectors =
+        description.vector_indexes.iter().filter(|it| !delete_index.contains(&it.index.index_name));
+    let used = kept
+        .flat_map(|index| &index.key_schema)
+        .chain(&description.key_schema)
+        .map(|key| key.attribute_name.as_str());
+    let used: Vec<_> = used.chain(vectors.flat_map(|it| it.index.search_attributes())).collect();
+    // An attribute may get another type if only deleted indexes use it.
+    let mut known = description.attribute_definitions.clone();
+    known.retain(|AttributeDefinition { attribute_name: name, .. }| {
+        used.contains(&name.as_str())
+            || !keys.clone().any(|key| key.name == *name && key.scalar_type.is_some())
+    });
+    definitions(keys, &known)
+}
+
+/// -1 removes a limit.
+fn max_units(MaxUnits(most): MaxUnits) -> Value {
+    let (read, write) =
+        most.map_or_else(|| (json!(-1), json!(-1)), |(read, write)| (json!(read), json!(write)));
+    json!({"MaxReadRequestUnits": read, "MaxWriteRequestUnits": write})
+}
+
+fn encryption(key: &str) -> Value {
+    match key {
+        "master" => json!({"Enabled": false}),
+        "managed" => json!({"Enabled": true, "SSEType": "KMS"}),
+        own => json!({"Enabled": true, "SSEType": "KMS", "KMSMasterKeyId": own}),
+    }
+}
+
+fn table_class(name: &str) -> &'static str {
+    if name == "standard" { "STANDARD" } else { "STANDARD_INFREQUENT_ACCESS" }
+}
+
+fn tags(settings: &TableSettingsOptions) -> Option<Vec<Value>> {
+    unless_empty(settings.tag.iter().map(|(key, value)| json!({"Key": key, "Value": value})))
 }
 
 fn billing_mode(capacity: Capacity) -> &'static str {

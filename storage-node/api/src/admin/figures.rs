@@ -1,4 +1,4 @@
-//! `GET /v1/tables/{name}/hot-keys` and `GET /v1/usage`. They need rights on tables, and no action of the admin API.
+//! `GET /v1/tables/{name}/hot-keys`, `GET /v1/tables/{name}/advice` and `GET /v1/usage`. They need rights on tables, and no action of the admin API.
 
 use std::slice;
 use std::sync::Arc;
@@ -60,6 +60,10 @@ pub(super) async fn hot_keys(
 ) -> Response {
     let answer = async { hot_keys_of(&caller, &name, parsed(question)?).await };
     answer.await.unwrap_or_else(|error| refused(&error))
+}
+
+pub(super) async fn advice(caller: TableCaller, Path(name): Path<String>) -> Response {
+    Box::pin(advice_of(&caller, &name)).await.unwrap_or_else(|error| refused(&error))
 }
 
 pub(super) async fn usage(
@@ -128,6 +132,21 @@ fn visible(report: HotKeysReport, rights: &Rights<'_>, limit: usize) -> Value {
         members.insert("index".to_owned(), json!(index));
     }
     answer
+}
+
+/// Answers with the advice for a table. It names a hot key only to a caller who may see it in the hot keys.
+async fn advice_of(caller: &TableCaller, name: &str) -> Result<Response, ApiError> {
+    let database = newest(caller).await?;
+    let rights = Rights::new(caller, &database, name, None);
+    rights.check(Operation::DescribeTable, Facts::default())?;
+    let Some(table) = &rights.table else {
+        return Ok(plain(StatusCode::NOT_FOUND, &format!("there is no table {name}")));
+    };
+    let may_show = |key: &Item| {
+        rights.check(Operation::DescribeContributorInsights, Facts::default()).is_ok()
+            && rights.check_reading(slice::from_ref(key)).is_ok()
+    };
+    Ok(Json(database.throughput.advise(table, may_show).await?).into_response())
 }
 
 /// Answers with the daily usage of the tables that the caller may describe, or of the one table in `question`.

@@ -22,6 +22,8 @@ pub enum FiguresRequest {
     },
     /// Report the size of an item collection, as the leader of its group.
     Collection(CollectionMessage),
+    /// Report what you have counted for these tables or indexes. Since format level 5.
+    Activity(Vec<StorageId>),
 }
 
 /// The answer to a [`FiguresRequest`] that asks for a report.
@@ -36,6 +38,51 @@ pub enum FiguresAnswer {
         /// `false` while the leader still reads the collection.
         is_complete: bool,
     },
+    /// The activity on one node.
+    Activity {
+        /// For how long the node has counted.
+        seconds: u64,
+        /// One for each storage id of the request, in their order.
+        counts: Vec<ActivityCounts>,
+    },
+}
+
+/// How a table or an index was used lately.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ActivityCounts {
+    /// Items and pages that were read.
+    pub reads: u64,
+    /// Their read units.
+    pub read_units: f64,
+    /// Items or index entries that were written.
+    pub writes: u64,
+    /// Their write units.
+    pub write_units: f64,
+    /// Requests that a limit of the table or index has throttled.
+    pub throttled: u64,
+    /// Items that pages with a filter have read.
+    pub filtered: u64,
+    /// Those of them that passed the filter.
+    pub passed: u64,
+    /// Writes that replaced a wide item.
+    pub wide_rewrites: u64,
+    /// Those of them that were compared with the old item.
+    pub compared: u64,
+    /// Those of the compared ones that changed only a small part.
+    pub small_changes: u64,
+    /// The partition key that took the most of one window, if any took the majority.
+    pub hot_key: Option<HotWindow>,
+}
+
+/// A partition key that took most of a table's load on one node in one window. A read weighs 1, and a write 3.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HotWindow {
+    /// An engine key with that partition key.
+    pub key: Bytes,
+    /// A lower bound of the key's weight.
+    pub weight: u64,
+    /// The weight of all keys.
+    pub all: u64,
 }
 
 /// Asks a node for the hot keys that it has counted of one table or global index.

@@ -123,6 +123,9 @@ impl Items {
         query: &PageQuery,
         deadline: Instant,
     ) -> Result<Page, ApiError> {
+        if let (None, Bound::Included(key) | Bound::Excluded(key)) = (source.index, &range.0) {
+            self.throughput.activity.requested(key, Usage::Read);
+        }
         let watched = is_any_enabled(source.table).then(|| range.clone());
         let page = self.page(source, (hash, hash), range, query, deadline).await;
         let access = match &page {
@@ -180,7 +183,10 @@ impl Items {
                 None => source,
             };
             match self.fill_page(&mut page, source, hashes, &mut range, query, deadline).await {
-                Ok(()) => return Ok(page),
+                Ok(()) => {
+                    self.count_activity(source, query, &page);
+                    return Ok(page);
+                }
                 Err(RouteError::Api(error)) => return Err(error),
                 Err(RouteError::Stale) => {
                     // A page does not go on with another table of the same name, whatever its key.
@@ -315,6 +321,17 @@ impl Items {
             page.last_engine_key = Some(last);
         }
         Ok(outcome.stopped)
+    }
+
+    /// Counts what [`Self::charge_page`] does not show: the share that passed a filter, and the read of a local index.
+    fn count_activity(&self, source: PageSource<'_>, query: &PageQuery, page: &Page) {
+        let activity = &self.throughput.activity;
+        if query.filter.is_some() {
+            activity.filtered(source.storage_id(), page.scanned_count, page.count);
+        }
+        if source.index.is_some_and(|index| index.is_local) {
+            activity.consumed(source.storage_id(), Usage::Read, 0.0);
+        }
     }
 
     /// Whether there is capacity for a page. A global index has its own, and everything else draws on the table's.

@@ -135,6 +135,7 @@ impl Items {
         key: &[u8],
     ) -> Result<Option<Bytes>, Refusal> {
         self.throughput.traffic.read(partition, key);
+        self.throughput.activity.requested(key, Usage::Read);
         if let Some(item) = self.cluster.engine.get(Keyspace::Items, key)? {
             return Ok(Some(item));
         }
@@ -269,6 +270,7 @@ impl Items {
                 return Err(Refusal::StaleRoute);
             }
             self.throughput.traffic.read(*partition, key);
+            self.throughput.activity.requested(key, Usage::Read);
             Ok(state.get(Keyspace::Items, key)?)
         };
         let items = keys.iter().map(read).collect::<Result<_, _>>()?;

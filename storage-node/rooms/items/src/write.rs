@@ -226,6 +226,8 @@ impl Items {
         let size_bytes = entry.as_ref().map_or(0, |entry| entry.changes.size_bytes());
         self.throughput.traffic.wrote(partition_id, key, size_bytes);
         let images = (old.as_ref(), mutation.item());
+        self.throughput.activity.requested(key, Usage::Write);
+        self.throughput.activity.rewrote(table.storage_id(), images, units);
         self.throughput.hot_keys.count_write(&led.table, key, images, (units, &index_units));
         let Some(entry) = entry else {
             let answer =

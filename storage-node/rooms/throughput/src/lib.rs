@@ -4,7 +4,9 @@
 //! holds back the writes of its table. The node that the client asked admits and charges reads. [`stator_throttle`] holds
 //! the rules. Before all that, [`admission`] holds requests back that the cluster itself has no capacity for.
 
+pub mod activity;
 pub mod admission;
+mod advice;
 pub mod hot_keys;
 mod shares;
 pub mod traffic;
@@ -21,9 +23,11 @@ use stator_model::error::{ApiError, Usage};
 use stator_replication::{GroupId, PartitionId};
 use stator_table::IndexKind;
 use stator_table::IndexUnits;
+use stator_table::keys::StorageId;
 use stator_throttle::{Consumer, Limits, Throttle, Throttling};
 use tokio::time::Instant;
 
+use self::activity::Activity;
 use self::admission::{AdmissionMetrics, NodeAdmission};
 use self::hot_keys::HotKeys;
 use self::traffic::Traffic;
@@ -40,6 +44,8 @@ pub struct Throughput {
     pub admission: NodeAdmission,
     /// The counts for contributor insights.
     pub hot_keys: HotKeys,
+    /// The counts for advice.
+    pub activity: Activity,
 }
 
 impl Room for Throughput {
@@ -52,6 +58,7 @@ impl Room for Throughput {
     fn catalog_changed(&self) {
         self.throttle.set_nodes(self.cluster.node_count());
         self.hot_keys.forget_disabled();
+        self.activity.expire();
         self.admission.catalog_changed();
     }
 }
@@ -73,6 +80,7 @@ impl Throughput {
             traffic: Traffic::new(limits),
             admission: NodeAdmission::new(cluster, metrics),
             hot_keys: HotKeys::new(cluster),
+            activity: Activity::new(),
         })
     }
 
@@ -90,14 +98,18 @@ impl Throughput {
         if !self.throttle.counts(&consumer, usage) {
             return Ok(());
         }
-        self.throttle
-            .admit(&consumer, usage, partition.0, self.throttle_now())
-            .inspect_err(|error| self.cluster.metrics.throttled(table, "", usage, error))
+        self.throttle.admit(&consumer, usage, partition.0, self.throttle_now()).inspect_err(
+            |error| {
+                self.activity.throttled(table.storage_id());
+                self.cluster.metrics.throttled(table, "", usage, error);
+            },
+        )
     }
 
     /// Charges the table for a request.
     pub fn charge(&self, table: &Table, usage: Usage, partition: PartitionId, units: f64) {
         self.cluster.metrics.consumed(table, usage, units);
+        self.activity.consumed(table.storage_id(), usage, units);
         let consumer = table_consumer(table);
         if self.throttle.counts(&consumer, usage) {
             self.throttle.charge(&consumer, usage, partition.0, units, self.throttle_now());
@@ -120,7 +132,8 @@ impl Throughput {
             Some(consumer) => {
                 let now = self.throttle_now();
                 self.throttle.admit(&consumer, usage, partition.0, now).inspect_err(|error| {
-                    self.cluster.metrics.throttled(table, index_name, usage, error)
+                    self.activity.throttled(StorageId(consumer.storage_id));
+                    self.cluster.metrics.throttled(table, index_name, usage, error);
                 })
             }
         }
@@ -137,6 +150,7 @@ impl Throughput {
     ) {
         if let Some(consumer) = index_consumer(table, index_name) {
             self.cluster.metrics.consumed_of_index(table, index_name, usage, units);
+            self.activity.consumed(StorageId(consumer.storage_id), usage, units);
             let now = self.throttle_now();
             self.throttle.charge(&consumer, usage, partition.0, units, now);
         }
@@ -172,8 +186,12 @@ impl Throughput {
             .map(|arm| arm.units)
             .sum();
         self.charge(table, Usage::Write, partition, table_units + local);
-        for arm in index_units.iter().filter(|arm| arm.kind == IndexKind::Global) {
-            self.charge_index(table, &arm.name, Usage::Write, partition, arm.units);
+        for arm in index_units {
+            if arm.kind == IndexKind::Global {
+                self.charge_index(table, &arm.name, Usage::Write, partition, arm.units);
+            } else if let Some(index) = table.index(&arm.name) {
+                self.activity.consumed(index.storage_id, Usage::Write, arm.units);
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use self::samples::Samples;
 
 /// A write counts as so many reads, as in DynamoDB's limits of a partition.
-const WRITE_WEIGHT: u64 = (PARTITION_READ_UNITS_MAX / PARTITION_WRITE_UNITS_MAX) as u64;
+pub(crate) const WRITE_WEIGHT: u64 = (PARTITION_READ_UNITS_MAX / PARTITION_WRITE_UNITS_MAX) as u64;
 
 /// The limit of [`Measure::heat`].
 pub fn heat_limit(limits: &PartitionLimits) -> u64 {

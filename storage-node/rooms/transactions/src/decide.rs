@@ -17,7 +17,7 @@ use stator_group::state::deletion_mark_of;
 use stator_group::transaction_rows::LockedChange;
 use stator_items::decide::{Asker, Refused, Verdict, Why, decide};
 use stator_items::write_message::from_message;
-use stator_model::error::{ApiError, CancellationReason};
+use stator_model::error::{ApiError, CancellationReason, Usage};
 use stator_model::value::Item;
 use stator_replication::{Cause, GroupId};
 use stator_table::codec::{attributes_to_bytes, decode_attributes};
@@ -186,6 +186,8 @@ impl Transactions {
         );
         let (table, images) = (&allowed.led.table, (allowed.old.as_ref(), allowed.mutation.item()));
         self.throughput.hot_keys.count_write(table, key, images, (units, &index_units));
+        self.throughput.activity.requested(key, Usage::Write);
+        self.throughput.activity.rewrote(table.storage_id(), images, allowed.units);
         let growth =
             if self.items.limits_collections_of(table) && allowed.mutation != Mutation::Nothing {
                 Growth::of(&table.local_indexes, key, images, Hlc::ZERO)?

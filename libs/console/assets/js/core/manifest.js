@@ -3,10 +3,13 @@
 import { toHex, utf8 } from "./bytes.js";
 import { sha256 } from "./sha256.js";
 import { globalIndexes, isProvisioned } from "./table.js";
-import { createTableInput, recoveryInput } from "./table-calls.js";
+import { createTableInput, encryptionInput, recoveryInput } from "./table-calls.js";
 
 /** The name of the scaling policies that the operator makes. */
 const OPERATOR_POLICY = "stator-operator";
+
+/** The members whose names in a manifest follow no rule. */
+const SPELLINGS = { SSESpecification: "sseSpecification", SSEType: "sseType", KMSMasterKeyId: "kmsMasterKeyID" };
 
 /** What `before` had and `table` lacks is turned off in words: the operator leaves alone what a manifest does not mention. */
 export function tableManifest(table, before = table) {
@@ -14,6 +17,7 @@ export function tableManifest(table, before = table) {
   if (before.streamView && !table.streamView) spec.StreamSpecification = { StreamEnabled: false };
   if (before.isProtected) spec.DeletionProtectionEnabled = table.isProtected;
   if (before.tableClass !== table.tableClass) spec.TableClass = table.tableClass;
+  if (before.encryption !== "master") spec.SSESpecification = encryptionInput(table);
   if (before.tags.length > 0) spec.Tags ??= [];
   if (before.ttlAttribute || table.ttlAttribute) {
     spec.TimeToLive = { AttributeName: table.ttlAttribute || before.ttlAttribute, Enabled: table.ttlAttribute !== "" };
@@ -89,7 +93,7 @@ function yamlLines(value) {
     );
   }
   return Object.entries(value).flatMap(([member, content]) => {
-    const name = member[0].toLowerCase() + member.slice(1);
+    const name = SPELLINGS[member] ?? member[0].toLowerCase() + member.slice(1);
     return isBlock(content)
       ? [`${name}:`, ...yamlLines(content).map((line) => `  ${line}`)]
       : [`${name}: ${scalar(content)}`];

@@ -4,7 +4,7 @@ import { quoted } from "./format.js";
 import { isObject } from "./json.js";
 import { Placeholders } from "./placeholders.js";
 import { fromText } from "./plain.js";
-import { keysOf } from "./table.js";
+import { keysOf, partitionKeysOf, sortKeysOf } from "./table.js";
 
 const comparison = (label, sign) => ({ label, values: 1, write: (path, value) => `${path} ${sign} ${value}` });
 
@@ -42,6 +42,9 @@ export const emptyForm = () => ({
   index: "",
   partition: "",
   sort: emptyCondition(),
+  // For an index whose keys have several attributes: the values and conditions of the second and later ones.
+  morePartitions: [],
+  moreSorts: [],
   filters: [],
   join: "AND",
   attributes: "",
@@ -66,7 +69,13 @@ export function formFromLink(text, table) {
     const form = known(emptyForm(), JSON.parse(text));
     const isValid = ["Scan", "Query"].includes(form.operation) && ["AND", "OR"].includes(form.join);
     if (!isValid || !sourceOf(table, form)) return emptyForm();
-    return { ...form, sort: condition(form.sort), filters: form.filters.map(condition) };
+    return {
+      ...form,
+      sort: condition(form.sort),
+      morePartitions: form.morePartitions.map((value) => (typeof value === "string" ? value : "")),
+      moreSorts: form.moreSorts.map(condition),
+      filters: form.filters.map(condition),
+    };
   } catch {
     return emptyForm();
   }
@@ -100,15 +109,21 @@ export function readCall(table, form) {
   return { operation: form.operation, input: { ...input, ...placeholders.members() } };
 }
 
-function keyCondition({ partitionKey, sortKey }, form, placeholders) {
-  if (form.partition === "")
-    throw new Error(`A query needs a value for the partition key ${quoted(partitionKey.name)}.`);
+function keyCondition(source, form, placeholders) {
   const onKey = ({ name, type }, condition) =>
     write({ ...condition, path: name, type }, placeholders.name(name), placeholders);
-  const conditions = [onKey(partitionKey, { operator: "eq", value: form.partition })];
-  const hasUpper = form.sort.operator === "between" && form.sort.upper !== "";
-  if (sortKey && (form.sort.value !== "" || hasUpper)) conditions.push(onKey(sortKey, form.sort));
-  return conditions.join(" AND ");
+  const values = [form.partition, ...form.morePartitions];
+  const onPartition = partitionKeysOf(source).map((key, position) => {
+    if (!values[position]) throw new Error(`A query needs a value for the partition key ${quoted(key.name)}.`);
+    return onKey(key, { operator: "eq", value: values[position] });
+  });
+  const sorts = [form.sort, ...form.moreSorts];
+  const onSort = sortKeysOf(source).flatMap((key, position) => {
+    const sort = sorts[position] ?? emptyCondition();
+    const hasUpper = sort.operator === "between" && sort.upper !== "";
+    return sort.value !== "" || hasUpper ? [onKey(key, sort)] : [];
+  });
+  return [...onPartition, ...onSort].join(" AND ");
 }
 
 function write({ path, operator, type, value, upper }, placeholder, placeholders) {

@@ -1,7 +1,7 @@
 // The calls that create a table, and those that turn one state of it into another.
 
 import { scalingCalls } from "./scaling.js";
-import { globalIndexes, indexKeysOf, isProvisioned, keysOf } from "./table.js";
+import { globalIndexes, indexKeysOf, isProvisioned, keysOf, partitionKeysOf, sortKeysOf } from "./table.js";
 
 const same = (left, right) => JSON.stringify(left) === JSON.stringify(right);
 
@@ -15,8 +15,11 @@ export function createTableInput(table) {
     KeySchema: keySchema(table),
     BillingMode: table.billingMode,
     ...throughput(table, table.capacity),
+    ...warmThroughput(table),
     ...listed("GlobalSecondaryIndexes", indexes("global")),
     ...listed("LocalSecondaryIndexes", indexes("local")),
+    ...listed("VectorIndexes", table.vectorIndexes.map(vectorInput)),
+    ...(table.encryption !== "master" && { SSESpecification: encryptionInput(table) }),
     ...(table.streamView && { StreamSpecification: { StreamEnabled: true, StreamViewType: table.streamView } }),
     ...(table.isProtected && { DeletionProtectionEnabled: true }),
     ...(table.tableClass !== "STANDARD" && { TableClass: table.tableClass }),
@@ -44,6 +47,8 @@ export function changeCalls(before, after, arn) {
   }
   if (differs("isProtected")) call("UpdateTable", { DeletionProtectionEnabled: after.isProtected });
   if (differs("tableClass")) call("UpdateTable", { TableClass: after.tableClass });
+  if (!same(encryptionInput(before), encryptionInput(after)))
+    call("UpdateTable", { SSESpecification: encryptionInput(after) });
   if (differs("ttlAttribute")) {
     const turn = (Enabled, AttributeName) =>
       call("UpdateTimeToLive", { TimeToLiveSpecification: { Enabled, AttributeName } });
@@ -60,6 +65,11 @@ export const recoveryInput = ({ recoveryDays }) =>
   recoveryDays === null
     ? { PointInTimeRecoveryEnabled: false }
     : { PointInTimeRecoveryEnabled: true, RecoveryPeriodInDays: recoveryDays };
+
+export const encryptionInput = ({ encryption, ownKey }) =>
+  encryption === "master"
+    ? { Enabled: false }
+    : { Enabled: true, SSEType: "KMS", ...(encryption === "own" && { KMSMasterKeyId: ownKey.trim() }) };
 
 function capacityUpdates(before, after) {
   const isNewMode = before.billingMode !== after.billingMode;
@@ -107,23 +117,43 @@ function tagCalls(before, after, ResourceArn) {
 
 const tagInput = ({ key, value }) => ({ Key: key, Value: value });
 
-const keySchema = (part) =>
-  keysOf(part).map(({ name }, position) => ({ AttributeName: name, KeyType: position === 0 ? "HASH" : "RANGE" }));
+function keySchema(part) {
+  const elements = (keys, KeyType) => keys.map(({ name }) => ({ AttributeName: name, KeyType }));
+  return [...elements(partitionKeysOf(part), "HASH"), ...elements(sortKeysOf(part), "RANGE")];
+}
 
 function attributeDefinitions(table) {
-  const types = new Map([...keysOf(table), ...indexKeysOf(table)].map(({ name, type }) => [name, type]));
+  const keys = [...keysOf(table), ...indexKeysOf(table), ...table.vectorIndexes.flatMap((index) => index.searchKeys)];
+  const types = new Map(keys.map(({ name, type }) => [name, type]));
   return [...types].map(([AttributeName, AttributeType]) => ({ AttributeName, AttributeType }));
 }
+
+const projectionInput = ({ projection, included }) => ({
+  ProjectionType: projection,
+  ...(projection === "INCLUDE" && { NonKeyAttributes: included }),
+});
 
 const indexInput = (table, index) => ({
   IndexName: index.name,
   KeySchema: keySchema(index),
-  Projection: {
-    ProjectionType: index.projection,
-    ...(index.projection === "INCLUDE" && { NonKeyAttributes: index.included }),
-  },
-  ...(index.kind === "global" && throughput(table, index.capacity)),
+  Projection: projectionInput(index),
+  ...(index.kind === "global" && { ...throughput(table, index.capacity), ...warmThroughput(index) }),
 });
+
+function vectorInput(index) {
+  const schema = index.searchKeys.map(({ name, role }) => ({ AttributeName: name, SearchSchemaElementType: role }));
+  return {
+    IndexName: index.name,
+    VectorAttribute: { AttributeName: index.attribute },
+    Dimensions: index.dimensions,
+    DistanceFunction: index.distance,
+    ...(schema.length > 0 && { SearchSchema: schema }),
+    Projection: projectionInput(index),
+  };
+}
+
+const warmThroughput = ({ warm }) =>
+  warm && { WarmThroughput: { ReadUnitsPerSecond: warm.read, WriteUnitsPerSecond: warm.write } };
 
 function throughput(table, { read, write, readMax, writeMax }) {
   if (isProvisioned(table)) return { ProvisionedThroughput: { ReadCapacityUnits: read, WriteCapacityUnits: write } };

@@ -6,6 +6,13 @@ import { checkScaling } from "./scaling.js";
 
 export const STREAM_VIEWS = ["NEW_AND_OLD_IMAGES", "NEW_IMAGE", "OLD_IMAGE", "KEYS_ONLY"];
 
+/** The most attributes in the partition key of a global index, and in its sort key. */
+export const KEY_ATTRIBUTES_MAX = 4;
+/** How Stator describes the managed key. */
+const MANAGED_KEY = /:key\/00000000-0000-4000-8000-000000000000$|alias\/aws\/dynamodb$/;
+/** The warm throughput of a new on-demand table. */
+const USUAL_WARM = { read: 12000, write: 4000 };
+
 export const emptyKey = () => ({ name: "", type: "S" });
 
 /** `read`, `write` and `scaling` count for provisioned tables. The maxima count on demand, where null means no limit. */
@@ -29,7 +36,10 @@ export const emptyTable = () => ({
   recoveryDays: null,
   isProtected: false,
   tableClass: "STANDARD",
+  encryption: "master",
+  ownKey: "",
   tags: [],
+  vectorIndexes: [],
 });
 
 /** A global one: it can be added and removed later, and puts no limit on the size of a partition. */
@@ -43,8 +53,13 @@ export const emptyIndex = () => ({
   capacity: defaultCapacity(),
 });
 
-/** Of a table or an index. */
-export const keysOf = ({ partitionKey, sortKey }) => (sortKey ? [partitionKey, sortKey] : [partitionKey]);
+/** Of a table or an index. Only a global index can have `morePartitionKeys`. */
+export const partitionKeysOf = ({ partitionKey, morePartitionKeys = [] }) => [partitionKey, ...morePartitionKeys];
+
+/** Of a table or an index. Only a global index can have `moreSortKeys`. */
+export const sortKeysOf = ({ sortKey, moreSortKeys = [] }) => [...(sortKey ? [sortKey] : []), ...moreSortKeys];
+
+export const keysOf = (part) => [...partitionKeysOf(part), ...sortKeysOf(part)];
 
 export const indexKeysOf = (table) => table.indexes.flatMap(keysOf);
 
@@ -55,11 +70,11 @@ export const isProvisioned = (table) => table.billingMode === "PROVISIONED";
 /** From the answers of DescribeTable, DescribeTimeToLive, DescribeContinuousBackups and ListTagsOfResource. */
 export function tableFromDescription(description, { timeToLive, recovery, tags = [] } = {}) {
   const types = new Map(description.AttributeDefinitions.map((found) => [found.AttributeName, found.AttributeType]));
-  const common = ({ KeySchema, ProvisionedThroughput, OnDemandThroughput }) => {
-    const key = (role) => {
-      const name = KeySchema.find(({ KeyType }) => KeyType === role)?.AttributeName;
-      return name === undefined ? null : { name, type: types.get(name) };
-    };
+  const typed = ({ AttributeName }) => ({ name: AttributeName, type: types.get(AttributeName) });
+  const common = ({ KeySchema, ProvisionedThroughput, OnDemandThroughput, WarmThroughput }) => {
+    const keys = (role) => KeySchema.filter(({ KeyType }) => KeyType === role).map(typed);
+    const [partitionKey, ...morePartitionKeys] = keys("HASH");
+    const [sortKey = null, ...moreSortKeys] = keys("RANGE");
     const limit = (units) => (units > 0 ? units : null);
     const capacity = {
       read: ProvisionedThroughput?.ReadCapacityUnits || defaultCapacity().read,
@@ -68,7 +83,8 @@ export function tableFromDescription(description, { timeToLive, recovery, tags =
       readMax: limit(OnDemandThroughput?.MaxReadRequestUnits),
       writeMax: limit(OnDemandThroughput?.MaxWriteRequestUnits),
     };
-    return { partitionKey: key("HASH"), sortKey: key("RANGE"), capacity };
+    const warm = raisedWarmThroughput(WarmThroughput, ProvisionedThroughput);
+    return { partitionKey, morePartitionKeys, sortKey, moreSortKeys, capacity, warm };
   };
   const indexes = (kind, found = []) =>
     found.map((index) => ({
@@ -86,19 +102,38 @@ export function tableFromDescription(description, { timeToLive, recovery, tags =
       ...indexes("global", description.GlobalSecondaryIndexes),
       ...indexes("local", description.LocalSecondaryIndexes),
     ],
-    ...(description.VectorIndexes && {
-      vectorIndexes: description.VectorIndexes.map(({ IndexName, VectorAttribute }) => ({
-        name: IndexName,
-        attribute: VectorAttribute.AttributeName,
-      })),
-    }),
+    vectorIndexes: (description.VectorIndexes ?? []).map((index) => ({
+      name: index.IndexName,
+      attribute: index.VectorAttribute.AttributeName,
+      dimensions: index.Dimensions,
+      distance: index.DistanceFunction,
+      searchKeys: (index.SearchSchema ?? []).map((key) => ({ ...typed(key), role: key.SearchSchemaElementType })),
+      projection: index.Projection.ProjectionType,
+      included: index.Projection.NonKeyAttributes ?? [],
+    })),
     streamView: description.StreamSpecification?.StreamEnabled ? description.StreamSpecification.StreamViewType : "",
     ttlAttribute: timeToLive?.TimeToLiveStatus?.startsWith("ENABL") ? timeToLive.AttributeName : "",
     recoveryDays: recovery?.PointInTimeRecoveryStatus === "ENABLED" ? (recovery.RecoveryPeriodInDays ?? 35) : null,
     isProtected: description.DeletionProtectionEnabled ?? false,
     tableClass: description.TableClassSummary?.TableClass ?? "STANDARD",
+    ...encryptionOf(description.SSEDescription),
     tags: tags.map(({ Key, Value }) => ({ key: Key, value: Value })),
   };
+}
+
+function encryptionOf(described) {
+  if (!described) return { encryption: "master", ownKey: "" };
+  const arn = described.KMSMasterKeyArn ?? "";
+  return arn === "" || MANAGED_KEY.test(arn) ? { encryption: "managed", ownKey: "" } : { encryption: "own", ownKey: arn };
+}
+
+/** Null unless it is above what a new table with these units has anyway. */
+function raisedWarmThroughput(described, provisioned) {
+  const warm = { read: described?.ReadUnitsPerSecond, write: described?.WriteUnitsPerSecond };
+  const isRaised =
+    warm.read > Math.max(USUAL_WARM.read, provisioned?.ReadCapacityUnits ?? 0) ||
+    warm.write > Math.max(USUAL_WARM.write, provisioned?.WriteCapacityUnits ?? 0);
+  return isRaised ? warm : null;
 }
 
 export function checkName(model, what) {
@@ -133,6 +168,7 @@ export function checkTable(table) {
     checkName(part, what);
     if (part.sortKey?.name === part.partitionKey.name)
       throw new FieldError(part, "sortKey", `The two keys of the ${what} must be different attributes.`);
+    checkMoreKeys(part);
     if (part.projection === "INCLUDE" && part.included.length === 0) {
       throw new FieldError(part, "included", `Name the attributes that the index ${quoted(part.name)} includes.`);
     }
@@ -148,11 +184,23 @@ export function checkTable(table) {
     if (part.kind !== "local") checkCapacity(table, part.capacity);
   }
   checkUnique(table.indexes, "name", "indexes");
+  if (table.encryption === "own" && table.ownKey.trim() === "")
+    throw new FieldError(table, "ownKey", "Name your key in the key service.");
   const keyless = table.tags.find(({ key }) => key === "");
   if (keyless) throw new FieldError(keyless, "key", "A tag needs a key.");
   checkUnique(table.tags, "key", "tags");
   if (table.recoveryDays !== null && !(isCount(table.recoveryDays) && table.recoveryDays <= 35)) {
     throw new FieldError(table, "recoveryDays", "The recovery window must be 1 to 35 days.");
+  }
+}
+
+function checkMoreKeys(part) {
+  const { morePartitionKeys = [], moreSortKeys = [] } = part;
+  if (moreSortKeys.length > 0 && !part.sortKey) throw new FieldError(part, "sortKey", "The sort key needs a name.");
+  for (const key of [...morePartitionKeys, ...moreSortKeys]) {
+    if (key.name === "") throw new FieldError(key, "name", "The key attribute needs a name.");
+    if (keysOf(part).some((other) => other !== key && other.name === key.name))
+      throw new FieldError(key, "name", `The keys of the index have ${quoted(key.name)} twice.`);
   }
 }
 

@@ -144,7 +144,7 @@ function openEditor({ client, table, stored, draft, onChange }) {
   const key = stored && keyParameters(stored, keys);
   const copyLink =
     key && copyButton(() => new URL(tableLink(table.name, "items", key), location.href).href, "Copy link");
-  const similar = (table.vectorIndexes ?? [])
+  const similar = table.vectorIndexes
     .filter((index) => stored && attribute(stored, index.attribute))
     .map(({ name }, _, all) =>
       h(

@@ -1,6 +1,7 @@
 // The form for Scan and Query.
 
 import { emptyCondition, FILTER_TYPES, OPERATORS, sortKeyOperators, sourceOf } from "../core/read-call.js";
+import { partitionKeysOf, sortKeysOf } from "../core/table.js";
 import { isSet, TYPE_NAMES } from "../core/values.js";
 import {
   addButton,
@@ -35,7 +36,7 @@ export function readForm({ table, model, knownTypes, onRun, onCode }) {
     const source = sourceOf(table, model);
     const sources = [["", "Table"], ...table.indexes.map(({ name }) => [name, `Index ${name}`])];
     const changeSource = () => {
-      Object.assign(model, { partition: "", sort: emptyCondition() });
+      Object.assign(model, { partition: "", sort: emptyCondition(), morePartitions: [], moreSorts: [] });
       redraw();
     };
     const addFilter = () => {
@@ -82,30 +83,35 @@ export function readForm({ table, model, knownTypes, onRun, onCode }) {
   return form("form.card.padded", onRun, fields, suggestions);
 }
 
-function keyRows({ partitionKey, sortKey }, model, redraw) {
-  return [
-    h(
+function keyRows(source, model, redraw) {
+  const labelAt = (label, position) => (position === 0 ? label : `${label} attribute ${position + 1}`);
+  const partitionRow = (key, position) => {
+    const attributes = {
+      "aria-label": `${labelAt("Partition key", position)} value`,
+      placeholder: placeholder(key.type),
+    };
+    if (position > 0) model.morePartitions[position - 1] ??= "";
+    const [holder, member] = position === 0 ? [model, "partition"] : [model.morePartitions, position - 1];
+    return h(
       "div.condition",
       h("span.muted", "Partition key"),
-      keyLabel(partitionKey),
+      keyLabel(key),
       h("span.fixed", "="),
-      h(
-        "div.row",
-        textInput(model, "partition", {
-          "aria-label": "Partition key value",
-          placeholder: placeholder(partitionKey.type),
-        }),
-      ),
-    ),
-    sortKey &&
-      h(
-        "div.condition",
-        h("span.muted", "Sort key"),
-        keyLabel(sortKey),
-        operatorSelect(model.sort, sortKeyOperators(sortKey.type), "Sort key", redraw),
-        h("div.row", valueInputs(model.sort, "Sort key", "Any"), checkbox("Descending", model, "isDescending")),
-      ),
-  ];
+      h("div.row", textInput(holder, member, attributes)),
+    );
+  };
+  const sortRow = (key, position) => {
+    const label = labelAt("Sort key", position);
+    const condition = position === 0 ? model.sort : (model.moreSorts[position - 1] ??= emptyCondition());
+    return h(
+      "div.condition",
+      h("span.muted", "Sort key"),
+      keyLabel(key),
+      operatorSelect(condition, sortKeyOperators(key.type), label, redraw),
+      h("div.row", valueInputs(condition, label, "Any"), position === 0 && checkbox("Descending", model, "isDescending")),
+    );
+  };
+  return [partitionKeysOf(source).map(partitionRow), sortKeysOf(source).map(sortRow)];
 }
 
 function filterRow(model, filter, position, { list, suggest, knownTypes }, redraw) {

@@ -204,7 +204,7 @@ export class Results {
       this.#loading && items.length > 0 && "Reading…",
       items.length > 0 &&
         `${count(first + 1)}–${count(first + items.length)} of ${count(shown.length)}${reading.isComplete ? "" : "+"}`,
-      reading.scanned !== undefined && `${count(reading.scanned)} scanned`,
+      reading.scanned !== undefined && !this.#hasWritten && `${count(reading.scanned)} scanned`,
       reading.units > 0 && plural(reading.units, "read unit"),
       reading.seconds > 0 && duration(reading.seconds),
       columnCount > COLUMNS_MAX && `${COLUMNS_MAX} of ${count(columnCount)} columns`,

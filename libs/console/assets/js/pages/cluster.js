@@ -53,11 +53,12 @@ export function healthNotices(status) {
 
 export function healthFigures({ nodes = [], groups = [], encryption = undefined }) {
   const replicated = groups.filter(({ leader, underReplicated }) => leader && !underReplicated);
+  const hasOneCopy = groups.length > 0 && groups.every(({ voters }) => voters.length === 1);
   const ready = nodes.filter(({ state }) => state === "Ready");
   const share = (some, all) => [`${some.length} of ${all.length}`, some.length < all.length ? "warn" : undefined];
   return [
     ["Nodes ready", ...share(ready, nodes)],
-    ["Groups fully replicated", ...share(replicated, groups)],
+    hasOneCopy ? ["Copies of the data", "1"] : ["Groups fully replicated", ...share(replicated, groups)],
     ["Encryption at rest", encryption?.state ?? "Unknown"],
   ];
 }
@@ -122,9 +123,10 @@ function groupTable(nodes, groups) {
     if (voter.caughtUp) return muted(lag === 0 ? "Up to date" : behind);
     return badge(lag === 0 ? "No contact" : behind, "warn");
   };
-  const state = ({ leader, underReplicated }) => {
+  const state = ({ leader, underReplicated, voters }) => {
     if (!leader) return badge("No leader", "bad");
-    return underReplicated ? badge("Lacks a replica", "warn") : badge("Fully replicated", "good");
+    if (underReplicated) return badge("Lacks a replica", "warn");
+    return voters.length === 1 ? badge("One copy", "info") : badge("Fully replicated", "good");
   };
   const row = (group) => [
     group.groupId === 0 ? "0 (catalog)" : String(group.groupId),

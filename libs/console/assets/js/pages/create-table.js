@@ -4,6 +4,7 @@ import { tableManifest } from "../core/manifest.js";
 import { link, tableLink } from "../core/routes.js";
 import { checkTable, emptyIndex, emptyKey, emptyTable } from "../core/table.js";
 import { createCalls } from "../core/table-calls.js";
+import { unmodelled } from "../tables/change.js";
 import * as fields from "../tables/fields.js";
 import { cliKind, codeView } from "../ui/code.js";
 import { addButton, choice, field, form, iconButton, submitButton, textInput } from "../ui/controls.js";
@@ -20,8 +21,12 @@ const INDEX_KINDS = [
 export function createTablePage(page) {
   const like = page.parameters.get("like");
   const similar = async () => {
-    const { table } = await describeFully(page.client, like, page.signal);
-    return tableForm(page, { ...table, name: `${like}-copy` });
+    const found = await describeFully(page.client, like, page.signal);
+    const left = ["items", "resource policy", "contributor insights", ...unmodelled(found)];
+    return [
+      h("div.slot", notice("info", `The form has the settings of ${like}. It does not copy: ${left.join(", ")}.`)),
+      tableForm(page, { ...found.table, name: `${like}-copy` }),
+    ];
   };
   return [pageHeader("Create table"), like ? loaded(page.signal, similar) : tableForm(page, emptyTable())];
 }
@@ -79,12 +84,14 @@ function tableForm({ client, tableList, signal }, table) {
     ),
     section("Capacity", fields.capacityFields(table, { onModeChange: indexes.redraw })),
     section("Secondary indexes", indexes),
+    table.vectorIndexes.length > 0 && section("Vector indexes", vectorList(table)),
     section(
       "Features",
       h("div.fields", fields.streamField(table), fields.ttlField(table)),
       h("div.fields", fields.recoveryField(table), fields.classField(table)),
       fields.protectionField(table),
     ),
+    section("Encryption", fields.encryptionFields(table)),
     section("Tags", fields.tagFields(table)),
     problem,
     h("div.actions.end", h("a.button", { href: link(["tables"]) }, "Cancel"), submit),
@@ -94,6 +101,19 @@ function tableForm({ client, tableList, signal }, table) {
   return h("div.two-columns", element, code);
 }
 
+/** The vector indexes of a copied table. The form can only leave one out. */
+const vectorList = (table) =>
+  region("div.stack.tight", (redraw) =>
+    table.vectorIndexes.map(({ name, attribute, dimensions }, position) => {
+      const remove = () => {
+        table.vectorIndexes.splice(position, 1);
+        redraw();
+      };
+      const text = h("span.grow", `${name}: ${attribute}, ${dimensions} dimensions`);
+      return h("div.row", text, iconButton("close", `Remove vector index ${name}`, remove));
+    }),
+  );
+
 function indexList(table) {
   const list = region("div.stack", (redraw) => {
     const one = (index, position) => {
@@ -102,7 +122,7 @@ function indexList(table) {
         redraw();
       };
       const changeKind = () => {
-        index.partitionKey = emptyKey();
+        Object.assign(index, { partitionKey: emptyKey(), morePartitionKeys: [], moreSortKeys: [] });
         redraw();
       };
       return h(

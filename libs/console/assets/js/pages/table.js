@@ -3,6 +3,7 @@
 import { describeFully, describeTable, isChanging } from "../api/tables.js";
 import { isDenied } from "../core/access.js";
 import { link, tableLink } from "../core/routes.js";
+import { adviceTab } from "../tables/advice-tab.js";
 import { backupsTab } from "../tables/backups-tab.js";
 import { globalTab } from "../tables/global-tab.js";
 import { hotKeysTab } from "../tables/hot-keys-tab.js";
@@ -24,6 +25,7 @@ const TABS = new Map([
   ["stream", ["Stream", streamTab]],
   ["metrics", ["Metrics", metricsTab]],
   ["hot-keys", ["Hot keys", hotKeysTab]],
+  ["advice", ["Advice", adviceTab]],
   ["usage", ["Usage", usageTab]],
   ["backups", ["Backups", backupsTab]],
   ["global", ["Global table", globalTab]],

@@ -50,7 +50,7 @@ function openByName(denial) {
 function tableOverview({ client, tableList, signal }, rowCount) {
   const view = { find: "", rowCount };
   const [body, total] = [h("div"), muted()];
-  const note = h("small.muted", "Items and sizes lag by seconds, or below format level 4 by up to six hours.");
+  const note = h("small.muted", "Items and sizes are those of the last count, so they can lag.");
   /** By name: `{description, table, time}`, `{error, time}`, or nothing yet while the call is under way. */
   const known = new Map();
   const matching = () => tableList.names.filter((name) => name.toLowerCase().includes(view.find.toLowerCase()));

@@ -61,21 +61,20 @@ export function changeTable(page, { title, edit, action = "Save", isDangerous, c
 }
 
 /** A comment on what the table has and its manifest lacks. */
-export function manifestNote({ table, description, unknown }) {
-  const missing = [
-    description.SSEDescription && "encryption",
+export function manifestNote(page) {
+  const missing = unmodelled(page);
+  return missing.length > 0 ? `# Not included: ${missing.join(", ")}.\n` : "";
+}
+
+/** The settings that a table has or may have, and that the console's `table` lacks. */
+export const unmodelled = ({ table, description, unknown }) =>
+  [
     description.Replicas?.length > 0 && "replicas",
-    description.GlobalSecondaryIndexes?.some(
-      ({ KeySchema }) => KeySchema.filter(({ KeyType }) => KeyType === "HASH").length > 1 || KeySchema.length > 2,
-    ) && "keys of several attributes",
-    description.VectorIndexes && "vector indexes",
     unknown.timeToLive && "TTL",
     unknown.recovery && "recovery",
     unknown.tags && "tags",
     unknown.scaling && isProvisioned(table) && "auto scaling",
   ].filter(Boolean);
-  return missing.length > 0 ? `# Not included: ${missing.join(", ")}.\n` : "";
-}
 
 /** A field into which the name must be typed, and the check of it. */
 export function nameConfirmation(name) {

@@ -2,7 +2,7 @@
 
 import { words } from "../core/format.js";
 import { defaultScaling, DIRECTIONS } from "../core/scaling.js";
-import { emptyKey, globalIndexes, isProvisioned, STREAM_VIEWS } from "../core/table.js";
+import { emptyKey, globalIndexes, isProvisioned, KEY_ATTRIBUTES_MAX, STREAM_VIEWS } from "../core/table.js";
 import { TYPE_NAMES } from "../core/values.js";
 import { addButton, checkbox, choice, countInput, field, iconButton, select, textInput } from "../ui/controls.js";
 import { focusFirst, h, region } from "../ui/dom.js";
@@ -28,6 +28,39 @@ export function keyFields(part) {
   );
 }
 
+/** The second and later attributes of a global index's partition key and sort key. */
+function moreKeyFields(index) {
+  const lists = [
+    ["Partition key", (index.morePartitionKeys ??= [])],
+    ["Sort key", (index.moreSortKeys ??= [])],
+  ];
+  const fields = region("div.stack.tight", (redraw) => {
+    const row = (label, keys) => (key, position) => {
+      const name = `${label} attribute ${position + 2}`;
+      const remove = () => {
+        keys.splice(position, 1);
+        redraw();
+      };
+      return h(
+        "div.row.tag",
+        textInput(key, "name", { "aria-label": name, placeholder: name }),
+        select(key, "type", KEY_TYPES, undefined, { "aria-label": `Type of ${name.toLowerCase()}` }),
+        iconButton("close", `Remove ${name.toLowerCase()}`, remove),
+      );
+    };
+    const adder = ([label, keys]) => {
+      const add = () => {
+        keys.push(emptyKey());
+        redraw();
+        fields.querySelector(`[aria-label="${label} attribute ${keys.length + 1}"]`).focus();
+      };
+      return keys.length + 1 < KEY_ATTRIBUTES_MAX && addButton(`Extend ${label.toLowerCase()}`, add);
+    };
+    return [lists.map(([label, keys]) => keys.map(row(label, keys))), h("div.row", lists.map(adder))];
+  });
+  return fields;
+}
+
 export function indexFields(table, index) {
   const projections = [
     ["ALL", "All attributes"],
@@ -49,6 +82,7 @@ export function indexFields(table, index) {
   };
   return [
     h("div", { oninput: suggestName }, keyFields(index)),
+    index.kind === "global" && moreKeyFields(index),
     region("div.fields", (redraw) => [
       field("Index name", name),
       field("Projection", select(index, "projection", projections, redraw)),
@@ -153,6 +187,18 @@ export const classField = (table) =>
       ["STANDARD", "STANDARD_INFREQUENT_ACCESS"].map((name) => [name, words(name)]),
     ),
   );
+
+export function encryptionFields(table) {
+  const keys = [
+    ["master", "Master key", "The cluster's key, if it has one. At Amazon, the owned key."],
+    ["managed", "Managed key", "A key that the cluster derives from its master key."],
+    ["own", "Your own key", "A key in Vault or AWS KMS. Revoking it closes the table."],
+  ];
+  return region("div.stack", (redraw) => [
+    choice("Encryption key", table, "encryption", keys, redraw),
+    table.encryption === "own" && field("Name or ARN of your key", textInput(table, "ownKey")),
+  ]);
+}
 
 export const protectionField = (table) => checkbox("Deletion protection", table, "isProtected");
 

@@ -87,10 +87,9 @@ function reportView({ from, to, rules, missingNodes = [] }, part) {
 function ruleCard({ kind, keys }, part) {
   const [title, unit] = RULES.get(kind);
   if (keys.length === 0) return card(title, null, h("p.padded.muted", "None in this time."));
-  // The keys of an index can have more attributes than the page's model of it.
-  const names = [...new Set([...keysOf(part).map(({ name }) => name), ...Object.keys(keys[0].key)])].filter((name) =>
-    Object.hasOwn(keys[0].key, name),
-  );
+  const names = keysOf(part)
+    .map(({ name }) => name)
+    .filter((name) => Object.hasOwn(keys[0].key, name));
   const row = ({ key, sum, error }) => [
     ...names.map((name) => valueCell(key[name])),
     h(

@@ -2,7 +2,7 @@ import { count, size } from "../core/format.js";
 import { emptyForm } from "../core/read-call.js";
 import { tableLink } from "../core/routes.js";
 import { emptyTerms } from "../core/search-call.js";
-import { emptyIndex } from "../core/table.js";
+import { emptyIndex, partitionKeysOf, sortKeysOf } from "../core/table.js";
 import { button } from "../ui/controls.js";
 import { h } from "../ui/dom.js";
 import { badge, dataTable, keyLabel, muted, statusBadge } from "../ui/parts.js";
@@ -51,8 +51,8 @@ export function indexesTab(page) {
       h("a", { href: tableLink(table.name, "items", { read }) }, index.name),
       isGlobal ? "Global" : "Local",
       Backfilling ? badge("Backfilling", "warn") : statusBadge(IndexStatus),
-      keyLabel(index.partitionKey),
-      keyLabel(index.sortKey),
+      keyLabels(partitionKeysOf(index)),
+      keyLabels(sortKeysOf(index)),
       projectionText(index.projection, index.included),
       isGlobal ? capacityText(table, index.capacity) : muted("Of the table"),
       count(ItemCount),
@@ -79,6 +79,8 @@ function vectorRow(description, index) {
     null,
   ];
 }
+
+const keyLabels = (keys) => (keys.length > 0 ? keys.map((key) => h("div", keyLabel(key))) : keyLabel(null));
 
 const projectionText = (type, included = []) =>
   ({ ALL: "All", KEYS_ONLY: "Keys" })[type] ?? h("span.wrapped", `Keys, ${included.join(", ")}`);

@@ -13,7 +13,6 @@ import { showCode } from "../ui/code.js";
 import { button } from "../ui/controls.js";
 import { fill, h } from "../ui/dom.js";
 import { emptyState, errorNotice } from "../ui/states.js";
-import { confirmEmptying } from "./settings-tab.js";
 
 export function itemsTab({ client, table, description, parameters, signal, setActions }) {
   if (description.TableStatus === "CREATING")
@@ -59,7 +58,6 @@ export function itemsTab({ client, table, description, parameters, signal, setAc
 
   const onChange = (changes) => results?.replace(changes);
   setActions(
-    button("Delete all items", () => confirmEmptying({ client, table, description }, run), "danger"),
     button("Import", () => importItems({ client, table, onEnd: run })),
     button("Create item", () => createItem({ client, table, onChange }), "primary"),
   );

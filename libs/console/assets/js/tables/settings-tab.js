@@ -13,7 +13,7 @@ import { h } from "../ui/dom.js";
 import { badge, card, facts, keyLabel, muted } from "../ui/parts.js";
 import { notice, whyButton } from "../ui/states.js";
 import { callDialog, changeTable, manifestNote, nameConfirmation } from "./change.js";
-import { capacityFields, classField, protectionField, streamField, tagFields, ttlField } from "./fields.js";
+import { capacityFields, classField, encryptionFields, protectionField, streamField, tagFields, ttlField } from "./fields.js";
 
 export function settingsTab(page) {
   const { client, table, description, unknown, setActions } = page;
@@ -51,7 +51,6 @@ export function settingsTab(page) {
     ["Size", size(description.TableSizeBytes)],
     ["Created", dateTime(description.CreationDateTime)],
     ["ARN", h("code", description.TableArn)],
-    description.SSEDescription && ["Encryption key", h("code", description.SSEDescription.KMSMasterKeyArn)],
     table.streamView && ["Stream ARN", h("code", description.LatestStreamArn)],
   ]);
   const settings = facts([
@@ -61,6 +60,7 @@ export function settingsTab(page) {
     setting("Time to live", table.ttlAttribute ? h("code", table.ttlAttribute) : off(), ttlField, unknown.timeToLive),
     setting("Deletion protection", table.isProtected ? "On" : off(), protectionField),
     setting("Table class", words(table.tableClass), classField),
+    setting("Encryption key", encryptionText(table), encryptionFields),
     setting("Tags", tags.length > 0 ? h("div.row.snug", tags) : muted("None"), tagFields, unknown.tags),
   ]);
   const code = codeView({
@@ -69,6 +69,9 @@ export function settingsTab(page) {
   });
   return h("div.two-columns", h("div.stack", card("General", null, general), card("Settings", null, settings)), code);
 }
+
+const encryptionText = ({ encryption, ownKey }) =>
+  ({ master: "The master key, if the cluster has one", managed: "Managed key" })[encryption] ?? h("code", ownKey);
 
 export function capacityText(table, { read, write, readMax, writeMax }) {
   if (isProvisioned(table)) return `${count(read)} read, ${plural(write, "write unit")}`;
@@ -92,7 +95,7 @@ function scalingLines(table) {
   return lines.length > 0 ? lines : undefined;
 }
 
-export function confirmEmptying({ client, table, description }, onEnd) {
+function confirmEmptying({ client, table, description }, onEnd) {
   const { field, check } = nameConfirmation(table.name);
   const onSubmit = () => {
     check();
