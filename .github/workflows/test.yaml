@@ -20,13 +20,13 @@ jobs:
     steps:
       - name: Free disk space
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with: {persist-credentials: false}
-      - uses: dtolnay/rust-toolchain@v1
-        with: {toolchain: "1.95"}
+      - name: Install Rust
+        run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: cargo xtask test
       - if: failure()
-        uses: actions/upload-artifact@v7
+        uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with: {name: reports-default, path: target/test-reports}
 
   extended:
@@ -43,17 +43,17 @@ jobs:
     steps:
       - name: Free disk space
         run: rm -rf /runner-usr/local/lib/android /runner-usr/share/dotnet /runner-usr/local/.ghcup
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with: {persist-credentials: false}
-      - uses: dtolnay/rust-toolchain@v1
-        with: {toolchain: "1.95", components: "clippy,rustfmt"}
-      - uses: actions/setup-node@v5
+      - name: Install Rust
+        run: rustup component add clippy rustfmt
+      - uses: actions/setup-node@a0853c24544627f65ddf259abe73b1d18a591444 # v5.0.0
         with: {node-version: 20}
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3
         with: {init-shell: none}
       - run: cargo xtask test --only build,downloads,lint,rust-extended,conformance-cluster,dax-clients,tools
       - if: failure()
-        uses: actions/upload-artifact@v7
+        uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with: {name: reports-extended, path: target/test-reports}
 
   kind:
@@ -64,13 +64,28 @@ jobs:
     steps:
       - name: Free disk space
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with: {persist-credentials: false}
-      - uses: dtolnay/rust-toolchain@v1
-        with: {toolchain: "1.95"}
-      - uses: mamba-org/setup-micromamba@v3
+      - name: Install Rust
+        run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3
         with: {init-shell: none}
       - run: cargo xtask test --only build,downloads,setup,kind
       - if: failure()
-        uses: actions/upload-artifact@v7
+        uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with: {name: reports-kind, path: target/test-reports}
+
+  other-machines:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with: {persist-credentials: false}
+      - name: Install Rust
+        run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo xtask demo --once
+      - run: cargo test --locked

@@ -38,8 +38,13 @@ TOKEN = "token-of-the-test"
 def test_the_workflows_pin_the_helm_that_the_tests_use():
     pins = (ROOT / "tests/src/kind/programs.rs").read_text()
     workflows = "".join(file.read_text() for file in WORKFLOWS)
-    [version] = re.findall(r"uses: azure/setup-helm@\S+\s+with: {version: v(\S+)}", workflows)
-    assert f'"kubernetes-helm={version}"' in pins
+    [package] = re.findall(r"kubernetes-helm=\S+", workflows)
+    assert f'"{package}"' in pins
+
+
+def test_the_workflows_pin_each_action_by_its_commit():
+    actions = re.findall(r"uses: (\w\S+)", "".join(file.read_text() for file in WORKFLOWS))
+    assert actions and [action for action in actions if not re.search("@[0-9a-f]{40}$", action)] == []
 
 
 def test_actionlint_accepts_the_workflows():
@@ -50,9 +55,10 @@ def test_actionlint_accepts_the_workflows():
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda file: file.name)
 def test_a_workflow_runs_only_valid_commands_of_xtask_with_the_rust_of_the_workspace(workflow):
     text = workflow.read_text()
-    assert set(re.findall(r'(?:rust:|toolchain: ")([\d.]+)', text)) == {WORKSPACE["rust-version"]}
+    assert set(re.findall(r'(?:rust:|toolchain install |rustup default )([\d.]+)', text)) == {WORKSPACE["rust-version"]}
     steps = [step for job in yaml.safe_load(text)["jobs"].values() for step in job.get("steps", [])]
-    commands = [shlex.split(step["run"]) for step in steps if "run" in step and step.get("name") != "Free disk space"]
+    commands = [shlex.split(step["run"]) for step in steps if "run" in step and "name" not in step]
+    commands = [words for words in commands if words != ["cargo", "test", "--locked"]]
     assert {tuple(words[:2]) for words in commands} == {("cargo", "xtask")}
     for words in commands:
         # xtask checks the flags and values before `--help`, and runs nothing.

@@ -12,12 +12,22 @@ pub(super) const CONTROL_PLANE: &str = "control-plane";
 pub(super) const SHARED: &str = "/shared";
 
 /// With leader election, these components would exit whenever a busy machine delays a renewal.
-const CONTROL_PLANE_FLAGS: &str = "
+///
+/// kind applies only the patch whose version is that of its own configuration: `v1beta4` from Kubernetes 1.36 on.
+const CONTROL_PLANE_FLAGS: [&str; 2] = [
+    "
 apiVersion: kubeadm.k8s.io/v1beta3
 kind: ClusterConfiguration
 controllerManager: {extraArgs: {leader-elect: 'false'}}
 scheduler: {extraArgs: {leader-elect: 'false'}}
-";
+",
+    "
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+controllerManager: {extraArgs: [{name: leader-elect, value: 'false'}]}
+scheduler: {extraArgs: [{name: leader-elect, value: 'false'}]}
+",
+];
 
 /// Which nodes a cluster has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +62,7 @@ impl Layout {
         let nodes: Vec<Value> = std::iter::once(control_plane).chain(workers).collect();
         let config = json!({
             "apiVersion": "kind.x-k8s.io/v1alpha4", "kind": "Cluster",
-            "kubeadmConfigPatches": [CONTROL_PLANE_FLAGS], "nodes": nodes,
+            "kubeadmConfigPatches": CONTROL_PLANE_FLAGS, "nodes": nodes,
         });
         config.to_string()
     }

@@ -10,6 +10,7 @@
     reason = "a command-line tool prints to its terminal"
 )]
 
+mod advisories;
 mod aws_settings;
 mod bench;
 mod conda;
@@ -69,6 +70,8 @@ enum Command {
     Pgo(pgo::Options),
     /// Publish the packages of all platforms: images and chart in a registry, and a release on GitHub.
     Publish(package::publish::Options),
+    /// Check the dependencies against the security advisories of RustSec. Needs the internet.
+    Advisories,
     /// Run a kind cluster with three workers in three zones, with or without Docker (`cargo xtask local-kubernetes help`).
     #[command(visible_alias = "kind")]
     LocalKubernetes(local_kubernetes::Options),
@@ -105,6 +108,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::T(options) => named_tests::run(&options),
         Command::Images(options) => images::run(&options),
         Command::Package(options) => package::run(&options),
+        Command::Advisories => advisories::run(),
         Command::Pgo(options) => pgo::run(&options),
         Command::Publish(options) => package::publish::run(&options),
         Command::LocalKubernetes(options) => local_kubernetes::run(&options),

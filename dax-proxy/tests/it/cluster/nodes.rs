@@ -1,7 +1,6 @@
 //! Three cache nodes in this process over one store, with links that can be cut.
 
-use std::mem::forget;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,22 +14,18 @@ use stator_dax_proxy::run::{
 use stator_kit::http::{ClientOptions, HttpClient};
 use stator_kit::sigv4::AccessKey;
 use stator_kit::task::TaskOwner;
+use stator_launcher::{free_port, loopback};
 use tokio::time::Instant;
 
 use super::links::{Link, Mode, TestLease};
 use crate::client::{cache_options, eventually, item, key, start};
 use crate::fake_upstream::{FakeUpstream, until};
 
-/// The first three bytes of loopback addresses that no other test uses. A UDP socket reserves them until this process ends.
-fn free_network() -> String {
-    let mut networks = (0..=u8::MAX).map(|number| format!("127.10.{number}"));
-    let reserve = |network: &String| UdpSocket::bind(format!("{network}.1:8112")).map(forget);
-    networks.find(|network| reserve(network).is_ok()).unwrap()
-}
-
 /// An address that no other test takes while its server is stopped.
 pub(crate) fn reserved_address() -> SocketAddr {
-    format!("{}.1:8112", free_network()).parse().unwrap()
+    // Each reservation keeps a socket until the process ends.
+    stator_kit::descriptors::raise_limit();
+    loopback(free_port())
 }
 
 /// How the nodes find their primary.
@@ -87,11 +82,8 @@ impl Nodes {
         let tasks = TaskOwner::new("test");
         let upstream = FakeUpstream::start().await;
         let lease = TestLease::new();
-        // A stopped node gives its ports up and takes them again later. Meanwhile no other test may use them, so each
-        // cluster has its own addresses.
-        let network = free_network();
-        let addresses: Vec<String> =
-            (0..count).map(|node| format!("{network}.{}:8112", node + 1)).collect();
+        // A stopped node gives its ports up and takes them again later. Meanwhile no other test may use them.
+        let addresses: Vec<String> = (0..count).map(|_| reserved_address().to_string()).collect();
         let mut nodes = Vec::new();
         for node in 0..count {
             let mut links = Vec::new();
@@ -99,7 +91,7 @@ impl Nodes {
                 links.push(match peer == node {
                     true => None,
                     false => {
-                        let own = format!("{network}.{}:8112", 20 * (node + 1) + peer);
+                        let own = reserved_address().to_string();
                         Some(Link::new(own, address.clone(), &tasks).await)
                     }
                 });

@@ -80,12 +80,9 @@ const LAMBDA_EMULATOR: &str =
     "github.com/aws/aws-lambda-runtime-interface-emulator/cmd/aws-lambda-rie";
 const LAMBDA_EMULATOR_VERSION: &str = "v0.0.0-20261030222936-bef5c4ba774d";
 
-/// `cargo deny check advisories` is left out: it needs a database from the internet, and its result changes without a commit.
+/// The advisories are left to `cargo xtask advisories`: they come from the internet, and change without a commit.
 pub(super) fn deny() -> Result<()> {
-    let mut deny = Command::new(conda::cargo_tool("cargo-deny", "0.19.0")?);
-    run(deny
-        .current_dir(workspace_root())
-        .args(["--locked", "check", "bans", "licenses", "sources"]))
+    run(crate::advisories::cargo_deny()?.args(["bans", "licenses", "sources"]))
 }
 
 /// No crate is published, so the documentation is for contributors: it has the private items, and may link to them.
