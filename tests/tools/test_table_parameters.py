@@ -123,4 +123,6 @@ def test_stator_sets_and_changes_what_its_flags_say(node: str) -> None:
     assert re.search(r"on demand\n.*STANDARD\n.*the master key", shown, re.DOTALL), shown
     tags = client.list_tags_of_resource(ResourceArn=table["TableArn"])["Tags"]
     assert {tag["Key"]: tag["Value"] for tag in tags} == {"team": "shop", "tier": "a=b"}
+    for index, remedy in [("a,keys-only", "projection=keys-only"), ("a,include=b,c", "the keys first")]:
+        assert remedy in stator("update-table", name, f"--index=by-a={index}", code=2).err
     stator("delete-table", name, "--yes")

@@ -159,6 +159,8 @@ impl Client {
     #[boxed]
     pub async fn change(&self, operation: &str, request: &Value) -> Result<Value> {
         match self.retry(operation, request.to_string().into(), false).await {
+            // TagResource answers without a body.
+            Ok(answer) if answer.is_empty() => Ok(Value::Null),
             Ok(answer) => Ok(serde_json::from_slice(&answer).map_err(|_| self.not_served("/"))?),
             Err(error) if error.may_have_been_executed() => {
                 Err(error).context(format!("it is unknown whether {operation} took effect"))

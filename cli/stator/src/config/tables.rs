@@ -260,6 +260,11 @@ fn split_projection<'a>(
                     "write projection=all, projection=keys-only, or else include=ATTRIBUTE for each attribute",
                 );
             }
+            // Both would silently become a sort key.
+            (None, _) if part == "keys-only" => return Err("write projection=keys-only"),
+            (None, Some(Projection::Include(_))) => {
+                return Err("write the keys first, and then include=ATTRIBUTE for each attribute");
+            }
             _ => others.push(part),
         }
     }
