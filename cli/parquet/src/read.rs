@@ -20,6 +20,7 @@ use self::leaf::Leaf;
 use self::meaning::{Meaning, number};
 use self::plan::{Column, Plan};
 use self::shape::Assembler;
+use self::time::Clock;
 pub use self::time::Spelling;
 use crate::cell::Cell;
 use crate::schema::{ColumnType, REST};
@@ -50,6 +51,8 @@ pub struct TimeKey {
     pub places: usize,
     /// The most decimal places that a value has without its trailing zeros.
     pub needed: usize,
+    /// Whether the times have a zone.
+    pub is_utc: bool,
 }
 
 /// The rows of a file. The outer error ends the file, and the inner one concerns one row.
@@ -128,7 +131,8 @@ impl Rows {
                 true
             })?;
             let (attribute, places) = (column.attribute.clone(), time.digits as usize);
-            found.push(TimeKey { attribute, places, needed });
+            let is_utc = matches!(time.clock, Clock::Utc | Clock::Int96);
+            found.push(TimeKey { attribute, places, needed, is_utc });
         }
         Ok(found)
     }

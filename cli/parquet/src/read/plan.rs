@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use parquet::basic::{Compression, Type as Storage};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::FileReader;
@@ -101,6 +101,12 @@ impl Plan {
                 {
                     column.is_numeral = true;
                 }
+                // The table may count seconds or milliseconds, and the wrong unit would give each time a second key.
+                (Some(Meaning::Time(_)), None) if wanted == Some(NUMBER) => bail!(
+                    "the key {name:?} is a number, and its column has times. If the table has seconds since 1970, add \
+                     --types {name}=N. For milliseconds, write the column as integers",
+                    name = column.attribute
+                ),
                 (Some(meaning @ Meaning::Text), None) if wanted == Some(NUMBER) => {
                     *meaning = Meaning::Given(NUMBER);
                 }

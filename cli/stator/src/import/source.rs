@@ -169,8 +169,8 @@ impl Sources {
             );
             partition.notices.extend((!partition.attributes.contains_key(name)).then_some(notice));
         }
-        for TimeKey { attribute, places, needed } in rows.time_keys()? {
-            partition.time_keys.insert(attribute, FileTimes { places, needed });
+        for TimeKey { attribute, places, needed, is_utc } in rows.time_keys()? {
+            partition.time_keys.insert(attribute, FileTimes { places, needed, is_utc });
         }
         let input = Input::Parquet { path: path.to_owned(), rows: rows.count };
         self.push(path, Some(size_bytes), input, partition);

@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use stator_client::Client;
+use stator_client::{CallError, Client};
 
 use crate::config::Timestamps;
 use crate::output::say;
 
-/// The items in which the table's spelling is looked up.
-const SAMPLE_ITEMS: usize = 100;
+/// The most pages of a Scan, of 1 MB each, in which the table's spelling is looked up.
+const SAMPLE_PAGES_MAX: usize = 64;
 const CLOCK_CHARS: usize = "12:00:00".len();
 const PLACES_MAX: usize = 9;
 /// The ways to write UTC, and the empty suffix of a local time.
-const ZONES: [&str; 4] = ["Z", "+00:00", "+00", ""];
+const ZONES: [&str; 5] = ["Z", "+00:00", "+0000", "+00", ""];
 
 /// The parts of a timestamp, or of a time of day.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +37,8 @@ pub(super) struct FileTimes {
     pub(super) places: usize,
     /// The most decimal places that any value needs.
     pub(super) needed: usize,
+    /// Whether any file has them in UTC, and not only as local times.
+    pub(super) is_utc: bool,
 }
 
 /// How the keys of one attribute are written.
@@ -77,7 +79,8 @@ impl<'a> TimeText<'a> {
     /// Returns what a file with only this time has.
     pub(super) fn file_times(self) -> FileTimes {
         let needed = self.fraction.trim_end_matches('0').len();
-        FileTimes { places: self.fraction.len().next_multiple_of(3), needed }
+        let is_utc = !self.zone.is_empty() && ZONES.contains(&self.zone);
+        FileTimes { places: self.fraction.len().next_multiple_of(3), needed, is_utc }
     }
 }
 
@@ -85,6 +88,7 @@ impl FileTimes {
     pub(super) fn add(&mut self, other: &Self) {
         self.places = self.places.max(other.places);
         self.needed = self.needed.max(other.needed);
+        self.is_utc |= other.is_utc;
     }
 }
 
@@ -164,10 +168,19 @@ impl KeySpelling {
             (Some(Timestamps::Fixed), _) | (None, None) => Fraction::Places(files.places),
             (None, Some(example)) => {
                 let found = format!("the table has the key {name} = {example:?}");
+                if times.iter().any(|time| !ZONES.contains(&time.zone)) {
+                    bail!(
+                        "{found}, and some of its times have an offset from UTC. The import writes UTC, so each such time gets a \
+                         second key. Write the column as text in the table's spelling, or accept second keys with --timestamps {}",
+                        known.and_then(Fraction::places).unwrap_or(files.places)
+                    );
+                }
                 followed(&found, known.filter(|_| zone.is_some()), files)?
             }
         };
         let separator = separator.unwrap_or("T").to_owned();
+        // Files with and without a zone must agree, also in a table that has no time yet.
+        let zone = zone.or_else(|| files.is_utc.then_some("Z"));
         Ok(Self { fraction, separator, zone: zone.map(str::to_owned) })
     }
 }
@@ -176,8 +189,8 @@ impl KeySpelling {
 fn followed(found: &str, known: Option<Fraction>, files: &FileTimes) -> Result<Fraction> {
     let Some(known) = known else {
         bail!(
-            "{found}, and its times have several spellings or an offset from UTC, so a time may get a second key. \
-             Add --timestamps with the number of decimal places to write, such as --timestamps {}",
+            "{found}, and its times have several spellings, so a time may get a second key. \
+             To accept that, add --timestamps with the number of decimal places to write, such as --timestamps {}",
             files.places
         );
     };
@@ -201,7 +214,64 @@ fn shared<'a>(mut values: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     values.all(|other| other == first).then_some(first)
 }
 
-/// Returns the spelling of each key attribute that the files have as times. It reads a sample of the table.
+/// What a Scan has found for one key attribute.
+#[derive(Default)]
+struct Stored {
+    /// One time of each shape. Two times have the same shape if they differ only in their digits, and both or neither end in a zero.
+    times: BTreeMap<(String, bool), String>,
+    /// A key that is no time.
+    other: Option<String>,
+}
+
+impl Stored {
+    fn add(&mut self, text: &str) {
+        let Some(time) = TimeText::parse(text) else {
+            self.other.get_or_insert_with(|| text.to_owned());
+            return;
+        };
+        let digits = |part: &str| part.replace(|c: char| c.is_ascii_digit(), "0");
+        let is_whole = time.fraction.bytes().all(|digit| digit == b'0');
+        let fraction =
+            if is_whole { time.fraction.to_owned() } else { "1".repeat(time.fraction.len()) };
+        let shape = [&digits(time.date), time.separator, &fraction, time.zone].join("|");
+        self.times.entry((shape, time.fraction.ends_with('0'))).or_insert_with(|| text.to_owned());
+    }
+}
+
+/// Scans the table for the values of the attributes `keys`. Also returns whether it has read the whole table.
+async fn sample<'k>(
+    client: &Client,
+    table: &str,
+    keys: &'k BTreeMap<String, FileTimes>,
+) -> Result<(BTreeMap<&'k str, Stored>, bool), CallError> {
+    let names =
+        BTreeMap::from_iter(keys.keys().enumerate().map(|(at, name)| (format!("#{at}"), name)));
+    let projection = Vec::from_iter(names.keys().map(String::as_str)).join(",");
+    let mut found = BTreeMap::from_iter(keys.keys().map(|name| (name.as_str(), Stored::default())));
+    let mut after = None;
+    for _ in 0..SAMPLE_PAGES_MAX {
+        let request = json!({
+            "TableName": table,
+            "ConsistentRead": true,
+            "ProjectionExpression": projection,
+            "ExpressionAttributeNames": names,
+            "ExclusiveStartKey": after,
+        });
+        let page: Value = client.read("Scan", &request).await?;
+        let items = page.get("Items").and_then(Value::as_array).into_iter().flatten();
+        for (name, stored) in &mut found {
+            let texts = items.clone().filter_map(|item| item.get(*name)?.get("S")?.as_str());
+            texts.for_each(|text| stored.add(text));
+        }
+        after = page.get("LastEvaluatedKey").cloned();
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok((found, after.is_none()))
+}
+
+/// Returns the spelling of each key attribute that the files have as times. It prints a note wherever the table leaves a doubt.
 ///
 /// # Errors
 /// See [`KeySpelling::choose`].
@@ -211,30 +281,36 @@ pub(super) async fn spellings(
     keys: &BTreeMap<String, FileTimes>,
     flag: Option<Timestamps>,
 ) -> Result<BTreeMap<String, KeySpelling>> {
-    let Some(first) = keys.keys().next() else { return Ok(BTreeMap::new()) };
-    let names =
-        BTreeMap::from_iter(keys.keys().enumerate().map(|(at, name)| (format!("#{at}"), name)));
-    let projection = Vec::from_iter(names.keys().map(String::as_str)).join(",");
-    let request = json!({
-        "TableName": table,
-        "Limit": SAMPLE_ITEMS,
-        "ConsistentRead": true,
-        "ProjectionExpression": projection,
-        "ExpressionAttributeNames": names,
-    });
-    let answer: Option<Value> = client.read("Scan", &request).await.ok();
-    let sample = answer.as_ref().and_then(|answer| answer.get("Items")?.as_array());
-    if sample.is_none() && flag.is_none() {
-        say(&format!(
-            "note: the table cannot be scanned, so the key {first:?} gets the decimal places of the files. \
-             If the table's times have others, name them with --timestamps"
-        ));
+    if keys.is_empty() {
+        return Ok(BTreeMap::new());
     }
-    let choose = |(name, files): (&String, &FileTimes)| {
-        let stored = sample.into_iter().flatten().filter_map(|it| it.get(name)?.get("S")?.as_str());
-        Ok((name.clone(), KeySpelling::choose(name, &Vec::from_iter(stored), files, flag)?))
-    };
-    keys.iter().map(choose).collect()
+    let sampled = sample(client, table, keys).await.ok();
+    let mut spellings = BTreeMap::new();
+    for (name, files) in keys {
+        let stored = sampled.as_ref().and_then(|(found, _)| found.get(name.as_str()));
+        let times = stored.into_iter().flat_map(|stored| stored.times.values().map(String::as_str));
+        let times = Vec::from_iter(times);
+        let spelling = KeySpelling::choose(name, &times, files, flag)?;
+        let doubt = match (&sampled, stored.and_then(|stored| stored.other.as_ref())) {
+            (None, _) => Some("the table cannot be scanned".to_owned()),
+            (_, Some(other)) if times.is_empty() => Some(format!(
+                "the table has keys such as {other:?}, and no time in a known spelling"
+            )),
+            (Some((_, false)), _) => {
+                Some(format!("the import has read only {SAMPLE_PAGES_MAX} MB of the table"))
+            }
+            (Some((_, true)), _) => None,
+        };
+        if let Some(doubt) = doubt.filter(|_| flag.is_none()) {
+            let example = spelling.write("2026-03-01T12:00:00").unwrap_or_default();
+            say(&format!(
+                "note: {doubt}. The key {name:?} gets times like {example}; a time that the table spells otherwise gets a second \
+                 item. --timestamps names other decimal places"
+            ));
+        }
+        spellings.insert(name.clone(), spelling);
+    }
+    Ok(spellings)
 }
 
 #[cfg(test)]
@@ -261,6 +337,7 @@ mod tests {
             (&["T12:00:00.100Z"], "T12:00:00.100000Z", "T12:00:00.100Z"),
             (&["T12:00:00.100Z"], " 12:00:00.1+00", "T12:00:00.100Z"),
             (&[" 12:00:00.100"], "T12:00:00.100000Z", " 12:00:00.100"),
+            (&["T12:00:00.100+0000"], "T12:00:00.100Z", "T12:00:00.100+0000"),
             (&["T11:00:00Z"], "T12:00:00.000Z", "T12:00:00Z"),
             (&python, "T12:00:00.000Z", "T12:00:00+00:00"),
             (&python, "T12:00:00.100Z", "T12:00:00.100000+00:00"),
@@ -283,6 +360,28 @@ mod tests {
             assert!(error.contains(&format!("--timestamps {flag}")), "{error}");
             assert_eq!(key(stored, time, Some(flag.parse().unwrap())).unwrap(), expected);
         }
+    }
+
+    #[test]
+    fn files_with_and_without_a_zone_give_an_empty_table_one_spelling() {
+        let [utc, local] = ["T12:00:00.100Z", "T12:00:00.100"].map(|time| format!("{DAY}{time}"));
+        let mut files = TimeText::parse(&local).unwrap().file_times();
+        files.add(&TimeText::parse(&utc).unwrap().file_times());
+        let spelling = KeySpelling::choose("at", &[], &files, None).unwrap();
+        assert_eq!([spelling.write(&local), spelling.write(&utc)], [Some(utc.clone()), Some(utc)]);
+    }
+
+    #[test]
+    fn one_whole_second_among_thousands_of_keys_stays_in_the_sample() {
+        let mut stored = Stored::default();
+        for micros in 1..3_000 {
+            stored.add(&format!("{DAY}T12:00:00.{micros:06}+00:00"));
+            stored.add("PROFILE");
+        }
+        stored.add(&format!("{DAY}T12:00:01+00:00"));
+        let times = Vec::from_iter(stored.times.values().map(|text| &text[DAY.len()..]));
+        assert_eq!(times.len(), 3);
+        assert_eq!(key(&times, "T12:00:01.000Z", None).unwrap(), "T12:00:01+00:00");
     }
 
     #[test]
