@@ -45,8 +45,11 @@ def advice(caller: Caller, name: str) -> dict[str, Json]:
 
 def test_an_unread_index_and_a_wasteful_filter_are_named_and_the_remedy_works(dev: Caller) -> None:
     name, stator = indexed_table(dev), Stator(f"--endpoint={dev.url}")
-    assert stator("advise", name).out.startswith("Nothing stands out in 0 requests")
+    assert stator("advise", name).out.startswith("The nodes have counted no reads")
     write(dev, name, 1_000, lambda number: key(str(number)) | strings(g=str(number)))
+    assert stator("advise", name).out.startswith("Nothing stands out in 1000 reads and writes")
+    for _ in range(10):
+        dev.must("BatchGetItem", RequestItems={name: {"Keys": [key(str(number)) for number in range(100)]}})
     for _ in range(20):
         dev.must("Scan", TableName=name, FilterExpression="attribute_exists(rare)")
     found = advice(dev, name)

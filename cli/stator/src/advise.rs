@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use stator_admin_api::text::{counted, span};
+use stator_admin_api::text::span;
 use stator_admin_api::{Advice, AdviceResponse};
 
 use crate::config::{AdviseOptions, Output};
@@ -22,9 +22,12 @@ pub(crate) async fn run(link: &Link, options: AdviseOptions) -> Result<ExitCode>
 }
 
 fn text(answer: &AdviceResponse) -> String {
+    if answer.requests == 0 && answer.advice.is_empty() {
+        return "The nodes have counted no reads or writes of this table yet.\n".to_owned();
+    }
     let seen = format!(
-        "{} of the last {}",
-        counted(answer.requests, "request"),
+        "{} reads and writes of the last {}",
+        answer.requests,
         span(answer.observed_seconds)
     );
     if answer.advice.is_empty() {

@@ -1,7 +1,7 @@
 // @ts-check
 // What costs a table more than it should, as `stator advise` shows it.
 
-import { elapsed, plural } from "../core/format.js";
+import { elapsed } from "../core/format.js";
 import { noAdminApi } from "../pages/live-charts.js";
 import { h } from "../ui/dom.js";
 import { card, facts, muted } from "../ui/parts.js";
@@ -15,7 +15,7 @@ export function adviceTab({ client, table, signal: pageSignal }) {
   return polled(pageSignal, POLL_SECONDS, async (signal) => {
     const report = await client.admin(`/v1/tables/${table.name}/advice`, signal);
     const { advice, missingNodes = [] } = report;
-    const seen = `From ${plural(report.requests, "request")} of the last ${elapsed(report.observedSeconds)}.`;
+    const seen = `From ${report.requests} reads and writes of the last ${elapsed(report.observedSeconds)}.`;
     const content = h(
       "div.stack",
       missingNodes.length > 0 && notice("warn", `This advice lacks the requests of ${missingNodes.join(", ")}.`),

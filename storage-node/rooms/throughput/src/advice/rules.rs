@@ -77,29 +77,32 @@ fn hot_key(observed: &Observed<'_>) -> Option<Advice> {
     let hot = observed.table.counts.hot_key.as_ref()?;
     let key = observed.hot_key.as_deref().unwrap_or("A key that you may not read");
     let evidence = format!(
-        "{key} took at least {} % of the table's load on one node for {} s. That equals {} reads or {} writes a second.",
+        "{key} took {} % of the table's load on one node for {} s: as much as {} reads, or else {} writes, a second.",
         100 * hot.weight / hot.all,
         WINDOW.as_secs(),
         hot.weight / WINDOW.as_secs(),
         hot.weight / WINDOW.as_secs() / 3,
     );
     let what = "One partition key takes most of the load, and more nodes do not make it faster.";
-    let remedy =
-        "Spread its writes over several keys with a suffix, and serve its reads from the cache.";
+    let remedy = "If it is written, spread it over several keys with a suffix. If it is read, serve it from the cache.";
     Some(advice("HotKey", "hot-keys", what.to_owned(), evidence, remedy.to_owned()))
 }
 
 fn unread_index(observed: &Observed<'_>, index: &Part<'_>) -> Option<Advice> {
-    let Part { name, is_local, size: Size { bytes, .. }, counts } = index;
+    let Part { name, is_local, counts, .. } = index;
     if !observed.is_complete || counts.reads > 0 || counts.writes < EVIDENCE_MIN {
         return None;
     }
+    // While a new table is loaded, nothing reads it yet.
+    let reads = observed.requests() - observed.table.counts.writes;
+    if reads < EVIDENCE_MIN && observed.seconds < PERIOD.as_secs() {
+        return None;
+    }
     let evidence = format!(
-        "No Query or Scan has read it in the last {}. It took {} with {:.0} write units, and holds {}.",
+        "No Query or Scan has read it in the last {}. It took {} with {:.0} write units.",
         span(observed.seconds),
         counted(counts.writes, "write"),
         counts.write_units,
-        size(*bytes),
     );
     let remedy = match is_local {
         true => "Unless a rare job needs it, copy the items into a table without it. A local index cannot be deleted.".to_owned(),
@@ -256,6 +259,19 @@ mod tests {
             it.is_complete = false;
         };
         assert!(kinds(with_a_silent_node).is_empty());
+    }
+
+    #[test]
+    fn the_first_load_of_a_table_is_no_reason_to_delete_its_index() {
+        let only_written = |seconds| {
+            kinds(|it| {
+                it.indexes[0].counts.reads = 0;
+                it.table.counts.reads = 0;
+                it.seconds = seconds;
+            })
+        };
+        assert!(only_written(60).is_empty());
+        assert_eq!(only_written(PERIOD.as_secs()), ["UnreadIndex"]);
     }
 
     #[test]
