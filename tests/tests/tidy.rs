@@ -92,7 +92,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("storage-node/table", "model types");
     check("storage-node/backup-files", "keys kit model object-store table types");
     check("cli/consumer", "client exchange kit model object-store parquet");
-    check("cli/gateway", "admission client exchange kit model");
+    check("cli/gateway", "admission client exchange kit model yaml");
     check("cli/parquet", "exchange model");
     check(
         "cli/stator",

@@ -194,7 +194,8 @@ impl Route {
             "the gateway needs the attribute {VERSION} for itself"
         );
         if let Some(names) = attributes {
-            let distinct = BTreeSet::from_iter(names.iter().filter(|name| !name.is_empty()));
+            ensure!(names.iter().all(|name| !name.is_empty()), "attributes has an empty name");
+            let distinct = BTreeSet::from_iter(names);
             ensure!(
                 distinct.len() == names.len() && names.len() < ATTRIBUTES_MAX,
                 "attributes must list fewer than {ATTRIBUTES_MAX} different names"
@@ -255,6 +256,7 @@ mod tests {
             ("/ab", "/v1.0/..", "path must be"),
             ("types:", "attributes: [a, a], types:", "different names"),
             ("types: {", "attributes: [a], types: {b: S, ", "does not list"),
+            ("types:", "attributes: [''], types:", "an empty name"),
             ("types:", "attributes: , types:", "attributes has no value"),
             ("types:", "attributes: null, types:", "attributes has no value"),
             ("types", "typs", "unknown field `typs`"),

@@ -135,22 +135,23 @@ fn the_changelog_of_each_release_is_short_and_begins_with_the_upgrade() {
     }
 }
 
-/// Asserts that the page has each of `names` as a whole, not as the beginning of a longer name or path.
-fn assert_listed(page: &str, names: &[&str]) {
-    assert!(!names.is_empty(), "found nothing to look for in {page}");
-    let text = read(page);
+/// Asserts that the pages have each of `names` as a whole, not as the beginning of a longer name or path.
+fn assert_listed(pages: &[&str], names: &[&str]) {
+    assert!(!names.is_empty(), "found nothing to look for in {pages:?}");
+    let text = String::from_iter(pages.iter().map(read));
     let goes_on = |c: char| c.is_alphanumeric() || "/-_".contains(c);
     let is_listed =
         |name: &str| text.split(name).skip(1).any(|behind| !behind.starts_with(goes_on));
     let missing: Vec<_> = names.iter().filter(|name| !is_listed(name)).collect();
-    assert!(missing.is_empty(), "{page} lacks {missing:#?}");
+    assert!(missing.is_empty(), "{pages:?} lack {missing:#?}");
 }
 
 #[test]
 fn every_route_of_the_admin_api_is_on_its_page() {
     let router = read("storage-node/api/src/admin.rs");
     let routes = router.split(".route(").skip(1).map(|call| call.split('"').nth(1).unwrap());
-    assert_listed("docs/reference/admin-api.md", &routes.collect::<Vec<_>>());
+    let pages = ["docs/reference/admin-api.md", "docs/reference/admin-api-tables.md"];
+    assert_listed(&pages, &routes.collect::<Vec<_>>());
 }
 
 #[test]
@@ -160,14 +161,14 @@ fn every_action_of_the_admin_api_is_on_the_page_of_permissions() {
     let rows: Vec<_> =
         actions.map(|rest| format!("| `{}`", rest.split('"').next().unwrap())).collect();
     let rows: Vec<_> = rows.iter().map(String::as_str).collect();
-    assert_listed("docs/reference/permissions.md", &rows);
+    assert_listed(&["docs/reference/permissions.md"], &rows);
 }
 
 #[test]
 fn every_alert_is_on_the_troubleshooting_page() {
     let rules = read("charts/stator/files/alerts.yaml");
     let alerts = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
-    assert_listed("docs/how-to/troubleshoot.md", &alerts.collect::<Vec<_>>());
+    assert_listed(&["docs/how-to/troubleshoot.md"], &alerts.collect::<Vec<_>>());
 }
 
 /// The path that a piece of code in a document begins with. Where the piece names several by `{a,b}` or `*`, it is their
