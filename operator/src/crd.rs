@@ -70,6 +70,12 @@ pub fn manifests() -> Result<Vec<(String, String)>, stator_yaml::Error> {
             {
                 status.insert("default".to_owned(), json!({"observedGeneration": -1}));
             }
+            if let Some(field) = blank::field_of(&definition.spec.names.kind) {
+                let field =
+                    value.pointer_mut(&format!("{schema}/properties/spec/properties/{field}"));
+                let field = field.and_then(Value::as_object_mut).expect("the schema has the field");
+                field.insert("nullable".to_owned(), json!(true));
+            }
             if definition.spec.names.kind == "Table" {
                 // A Table may lack its spec, which the operator then writes to adopt an existing table.
                 if let Some(schema) = value.pointer_mut(schema).and_then(Value::as_object_mut) {
@@ -100,16 +106,13 @@ fn definitions() -> Vec<CustomResourceDefinition> {
 }
 
 /// Removes `nullable`, which schemars writes. Without it Kubernetes drops a null, so that CEL's `has` is false for it.
-/// Only the fields of [`blank`] get it back.
+/// Only the fields of [`blank`] get it back afterwards.
 fn tidy(value: Value) -> Value {
     match value {
         Value::Object(object) => object
             .into_iter()
             .filter(|(key, value)| !(key == "nullable" && value.is_boolean()))
-            .map(|(key, value)| match key.as_str() {
-                blank::KEEPS_NULL => ("nullable".to_owned(), value),
-                _ => (key, tidy(value)),
-            })
+            .map(|(key, value)| (key, tidy(value)))
             .collect(),
         Value::Array(array) => array.into_iter().map(tidy).collect(),
         other => other,

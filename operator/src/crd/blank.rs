@@ -5,8 +5,14 @@
 
 use serde::{Deserialize, Deserializer};
 
-/// The key with which a field's schema asks for `nullable`.
-pub(super) const KEEPS_NULL: &str = "x-stator-keeps-null";
+/// Returns the path of a kind's [`Blankable`] field in the schema of its spec.
+pub(super) fn field_of(kind: &str) -> Option<&'static str> {
+    match kind {
+        "RestGateway" => Some("routes/items/properties/attributes"),
+        "Trigger" => Some("filterCriteria"),
+        _ => None,
+    }
+}
 
 /// A field that is absent (`None`), null (`Some(None)`), or has a value.
 pub type Blankable<T> = Option<Option<T>>;

@@ -89,7 +89,7 @@ pub struct RestRoute {
     pub types: BTreeMap<String, String>,
     /// The only attributes beside the key that the route shows and changes. Absent: all. Without a value, the gateway is refused.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 99), inner(length(min = 1, max = 255)), extend("x-kubernetes-list-type" = "set", "x-stator-keeps-null" = true))]
+    #[schemars(length(max = 99), inner(length(min = 1, max = 255)), extend("x-kubernetes-list-type" = "set"))]
     pub attributes: Blankable<Vec<String>>,
 }
 

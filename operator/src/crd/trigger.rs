@@ -73,7 +73,6 @@ pub struct TriggerSpec {
     pub maximum_batching_window_in_seconds: Option<i32>,
     /// Which records the target gets. Absent: all. Without a value, the trigger is refused.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("x-stator-keeps-null" = true))]
     pub filter_criteria: Blankable<FilterCriteria>,
     /// Concurrent batches for each shard. The changes of one item stay in order. Absent: 1.
     #[serde(skip_serializing_if = "Option::is_none")]
