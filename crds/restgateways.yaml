@@ -79,6 +79,7 @@ spec:
                         minLength: 1
                         type: string
                       maxItems: 99
+                      nullable: true
                       type: array
                       x-kubernetes-list-type: set
                     index:

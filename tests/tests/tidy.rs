@@ -82,6 +82,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("libs/policy", "");
     check("libs/scaling", "model");
     check("libs/schedule", "");
+    check("libs/yaml", "");
     check("storage-node/types", "");
     check("storage-node/keys", "kit");
     check("storage-node/engine", "types");
@@ -106,7 +107,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "dax-proxy",
         "access admission allocator audit client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
     );
-    check("operator", "admin-api client kit lease model schedule");
+    check("operator", "admin-api client kit lease model schedule yaml");
     check("tools/xtask", "");
     let node = root().join("storage-node");
     for manifest in files("Cargo.toml").iter().filter(|manifest| manifest.starts_with(&node)) {

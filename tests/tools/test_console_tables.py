@@ -373,7 +373,9 @@ def test_a_similar_table_has_encryption_vectors_and_keys_of_several_attributes(
         labelled(dialog(page), f"{part.title()} key attribute 2").fill(attribute)
     labelled(dialog(page), "Type of sort key attribute 2").select_option("N")
     press(dialog(page), "Create index")
-    expect(page.get_by_role("row", name="by-tenant-day")).to_contain_text(re.compile("Active.*tenant.*region.*day.*n N"))
+    expect(page.get_by_role("row", name="by-tenant-day")).to_contain_text(
+        re.compile("Active.*tenant.*region.*day.*n N")
+    )
 
     for n in "12":
         item = {"id": n, "tenant": "a", "region": "b", "day": "c"}
@@ -414,9 +416,8 @@ def test_the_advice_shows_its_evidence_and_one_copy_is_not_called_replicated(pag
     name = dev.table()
     visit(page, dev.url, f"tables/{name}/advice")
     expect(page.get_by_text("Nothing stands out")).to_be_visible()
-    [partition_key] = [key["AttributeName"] for key in dev.client.describe_table(TableName=name)["Table"]["KeySchema"]]
     for first in range(0, 500, 25):
-        puts = [{"PutRequest": {"Item": {partition_key: {"S": str(number)}}}} for number in range(first, first + 25)]
+        puts = [{"PutRequest": {"Item": key(str(number))}} for number in range(first, first + 25)]
         dev.client.batch_write_item(RequestItems={name: puts})
     for _ in range(40):
         dev.client.scan(TableName=name, FilterExpression="attribute_exists(rare)")

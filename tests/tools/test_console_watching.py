@@ -95,7 +95,18 @@ def test_every_page_fits_a_narrow_screen_and_has_two_themes(page, dev):
     page.emulate_media(color_scheme="dark")
     tabs = [
         f"tables/{name}/{tab}"
-        for tab in "indexes stream metrics hot-keys advice usage backups global settings items".split()
+        for tab in [
+            "indexes",
+            "stream",
+            "metrics",
+            "hot-keys",
+            "advice",
+            "usage",
+            "backups",
+            "global",
+            "settings",
+            "items",
+        ]
     ]
     for path in [
         "overview",

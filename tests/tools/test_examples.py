@@ -165,11 +165,13 @@ PRINTED = {
     ],
 }
 PROGRAMS = [*PRINTED, "stream_reader", "move_from_dynamodb_local"]
+# tests/tests/kind/docker.rs runs it.
+NEEDS_DOCKER = "with_testcontainers"
 
 
 def test_every_example_is_tested_and_listed():
-    assert {path.stem for path in EXAMPLES.glob("*.py")} - {"common", "demo"} == set(PROGRAMS)
-    assert all(f"({name}.py)" in (EXAMPLES / "README.md").read_text() for name in PROGRAMS)
+    assert {path.stem for path in EXAMPLES.glob("*.py")} - {"common", "demo"} == {*PROGRAMS, NEEDS_DOCKER}
+    assert all(f"({name}.py)" in (EXAMPLES / "README.md").read_text() for name in [*PROGRAMS, NEEDS_DOCKER])
 
 
 @pytest.mark.parametrize("name", PRINTED)

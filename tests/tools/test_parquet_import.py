@@ -193,7 +193,7 @@ def test_finer_times_stop_the_import_and_the_named_flag_doubles_no_item(node: st
     table.stator("import", table.name, time_file(tmp_path, "ms"))
     files = [time_file(tmp_path, "us"), finer]
     assert "Add --timestamps 3 " in table.stator("import", table.name, *files, code=1).err
-    assert [item["unit"] for item in items_of(table).values()] == ["ms"]
+    assert [item["unit"] for item in items_of(table).values()] == [{"S": "ms"}]
     table.stator("import", table.name, *files, "--timestamps=3")
     assert set(items_of(table)) == {"2026-03-01T12:00:00.100Z", "2026-03-01T12:00:00.100123Z"}
 

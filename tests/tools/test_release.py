@@ -55,7 +55,7 @@ def test_actionlint_accepts_the_workflows():
 @pytest.mark.parametrize("workflow", WORKFLOWS, ids=lambda file: file.name)
 def test_a_workflow_runs_only_valid_commands_of_xtask_with_the_rust_of_the_workspace(workflow):
     text = workflow.read_text()
-    assert set(re.findall(r'(?:rust:|toolchain install |rustup default )([\d.]+)', text)) == {WORKSPACE["rust-version"]}
+    assert set(re.findall(r"(?:rust:|toolchain install |rustup default )([\d.]+)", text)) == {WORKSPACE["rust-version"]}
     steps = [step for job in yaml.safe_load(text)["jobs"].values() for step in job.get("steps", [])]
     commands = [shlex.split(step["run"]) for step in steps if "run" in step and "name" not in step]
     commands = [words for words in commands if words != ["cargo", "test", "--locked"]]

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -17,11 +18,11 @@ pytestmark = pytest.mark.extended
 
 Json = dict[str, Any]
 
-SHARED_FLAGS = """
+SHARED_FLAGS = shlex.split("""
     id at:N --index by-day=hash=tenant,hash=region,day,n:N,include=total --local-index by-due=due,include=total
     --stream keys-only --table-class infrequent-access --deletion-protection on --tag team=shop
-""".split()
-ON_DEMAND_FLAGS = "--max-units 10,20 --vector-index by-text=text,3,hash=tenant,include=total".split()
+""")
+ON_DEMAND_FLAGS = shlex.split("--max-units 10,20 --vector-index by-text=text,3,hash=tenant,include=total")
 # Prints the request of "Create similar" for the description on its input.
 CONSOLE = """
 import { readFileSync } from "node:fs";
@@ -72,7 +73,9 @@ def request_of_stator(*flags: str) -> Json:
 def request_of_console(description: Json) -> Json:
     command = ["node", "--input-type=module", "--eval", CONSOLE]
     folder = ROOT / "libs/console/assets/js"
-    done = subprocess.run(command, input=json.dumps(description), cwd=folder, capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        command, input=json.dumps(description), cwd=folder, capture_output=True, text=True, check=True
+    )
     return dict(json.loads(done.stdout))
 
 

@@ -307,6 +307,7 @@ spec:
                 type: object
               filterCriteria:
                 description: "Which records the target gets. Absent: all. Without a value, the trigger is refused."
+                nullable: true
                 properties:
                   filters:
                     description: A record must match one of these.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use parquet::basic::{Compression, Type as Storage};
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::FileReader;
@@ -76,13 +76,7 @@ impl Plan {
         let missing_columns = missing.map(str::to_owned).collect();
         let mut plan = Self { columns, meanings, index: None, notices, missing_columns };
         plan.add_index(file, schemas.range_index());
-        if let Some(RangeIndex { name, .. }) = &plan.index {
-            let is_retyped = |(given, kind): &(String, _)| given == name && *kind != NUMBER;
-            ensure!(
-                !options.types.iter().any(is_retyped),
-                "--types cannot change the index {name:?}, which has numbers"
-            );
-        }
+        plan.check_index_type(options)?;
         let rest = plan.columns.iter().find(|column| column.name == REST);
         let (is_export, has_annotations) =
             (rest.is_some(), rest.and_then(|it| plan.meaning(it)) == Some(Meaning::Json));
@@ -101,12 +95,9 @@ impl Plan {
                 {
                     column.is_numeral = true;
                 }
-                // The table may count seconds or milliseconds, and the wrong unit would give each time a second key.
-                (Some(Meaning::Time(_)), None) if wanted == Some(NUMBER) => bail!(
-                    "the key {name:?} is a number, and its column has times. If the table has seconds since 1970, add \
-                     --types {name}=N. For milliseconds, write the column as integers",
-                    name = column.attribute
-                ),
+                (Some(Meaning::Time(_)), None) if wanted == Some(NUMBER) => {
+                    return Err(time_for_number(&column.attribute));
+                }
                 (Some(meaning @ Meaning::Text), None) if wanted == Some(NUMBER) => {
                     *meaning = Meaning::Given(NUMBER);
                 }
@@ -136,6 +127,17 @@ impl Plan {
         }
         plan.measure_int96(file, options.spelling)?;
         Ok(plan)
+    }
+
+    fn check_index_type(&self, options: &ReadOptions) -> Result<()> {
+        if let Some(RangeIndex { name, .. }) = &self.index {
+            let is_retyped = |(given, kind): &(String, _)| given == name && *kind != NUMBER;
+            ensure!(
+                !options.types.iter().any(is_retyped),
+                "--types cannot change the index {name:?}, which has numbers"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the meaning of a column that is not nested.
@@ -287,4 +289,12 @@ fn check(metadata: &ParquetMetaData) -> Result<()> {
         ensure!(start >= 0 && chunk.compressed_size() >= 0, DAMAGED);
     }
     Ok(())
+}
+
+/// The table may count seconds or milliseconds, and the wrong unit would give each time a second key.
+fn time_for_number(name: &str) -> anyhow::Error {
+    anyhow!(
+        "the key {name:?} is a number, and its column has times. If the table has seconds since 1970, add --types {name}=N. \
+         For milliseconds, write the column as integers"
+    )
 }
