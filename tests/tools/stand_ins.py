@@ -27,7 +27,10 @@ class StandIns:
         file.parent.mkdir(parents=True, exist_ok=True)
         variables = "env | grep -E '^(KUBECONFIG|HELM_KUBECONTEXT|STATOR_[A-Z0-9_]*)='"
         record = rf"""printf '%s\0' {file.name} "$@"; {variables}; printf '\1'"""
-        file.write_text(f"#!/bin/sh\n({record}) >> {shlex.quote(str(self.log))}\n{script}\n")
+        # Programs run side by side, so each appends its record in one write.
+        log = shlex.quote(str(self.log))
+        append = f"({record}) > {log}.$$; /bin/cat {log}.$$ >> {log}; /bin/rm {log}.$$"
+        file.write_text(f"#!/bin/sh\n{append}\n{script}\n")
         file.chmod(0o755)
         return file
 
