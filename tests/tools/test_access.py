@@ -82,7 +82,9 @@ def test_no_admin_route_serves_a_key_without_its_action(cluster: Any, admin: Cal
             status, answer = user.send("stator-admin", method.upper(), re.sub("{.*?}", "3", route), b"", {})
             is_denied = status != 200 and DENIED.encode() in answer
             entitled = tenant if route in ROUTES_OF_TABLES else reader
-            assert is_denied == (user is not entitled or method == "post"), (route, answer)
+            # Old values need an action of their own, which neither has.
+            is_entitled = user is entitled and not route.endswith("/versions")
+            assert is_denied == (not is_entitled or method == "post"), (route, answer)
     for method, route in [("POST", "/v1/usage"), ("GET", "/v1/scrub"), ("GET", "/v1/none"), ("POST", "/v1/none")]:
         assert DENIED.encode() in tenant.send("stator-admin", method, route, b"", {})[1], (method, route)
     assert reader.send("stator-admin", "GET", "/v1/none", b"", {})[0] == 404

@@ -35,6 +35,7 @@ mod rollback;
 mod scrub;
 mod space;
 pub mod text;
+mod versions;
 mod world;
 
 pub use advice::{Advice, AdviceResponse};
@@ -62,6 +63,7 @@ pub use space::{
     SpaceKind, SpaceStatus, SpaceUse, StreamReader, TrimPreview, TrimPreviewRequest, TrimRequest,
     TrimResponse,
 };
+pub use versions::{ItemVersion, VersionCause, VersionsPage, VersionsRequest};
 pub use world::{ClockJump, ReplaceNodeRequest, Stranger, TrustClockResponse};
 
 /// The service name in the signature of an admin request.

@@ -13,6 +13,7 @@ mod permission;
 mod replication;
 mod restore;
 mod streams;
+mod versions;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -97,6 +98,7 @@ impl Admin {
             .route("/v1/tables/{name}/pack", PackTable, post(pack_table))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
             .route("/v1/tables/{name}/advice", OfTables, get(figures::advice))
+            .route("/v1/tables/{name}/versions", ReadHistory, get(versions::versions))
             .route("/v1/tables/{name}/trim-stream", TrimStream, post(streams::trim))
             .route("/v1/tables/{name}/trim-stream/preview", TrimStream, post(streams::preview))
             .route("/v1/usage", OfTables, get(figures::usage))

@@ -10,6 +10,7 @@ mod runs;
 mod scratch_file;
 #[cfg(test)]
 mod tests;
+pub mod versions;
 
 use std::iter::Peekable;
 
@@ -78,14 +79,14 @@ impl Merge {
     /// Finds all items as they were at `cut`. The copy must have ended before.
     #[must_use]
     pub fn until(keys: KeySchema, cut: Hlc, scratch: Scratch) -> Self {
-        Self { keys, since: None, cut, runs: Runs::new(scratch, Needed(None)) }
+        Self { keys, since: None, cut, runs: Runs::new(scratch, Needed::Newest) }
     }
 
     /// Finds the items that were changed after `since`, up to `cut`, as they were at both moments. The copy must have ended before
     /// `since`.
     #[must_use]
     pub fn between(keys: KeySchema, since: Hlc, cut: Hlc, scratch: Scratch) -> Self {
-        Self { keys, since: Some(since), cut, runs: Runs::new(scratch, Needed(Some(since))) }
+        Self { keys, since: Some(since), cut, runs: Runs::new(scratch, Needed::AlsoAt(since)) }
     }
 
     /// Takes the changes of one file.
@@ -105,6 +106,7 @@ impl Merge {
                 hlc: change.hlc,
                 item: change.new_image,
                 origin: change.origin,
+                cause: change.cause,
             })?;
         }
         Ok(())
@@ -217,7 +219,7 @@ impl Merged {
     fn row(&self, item: Option<Row>, changes: Vec<Version>) -> Result<Option<Row>, FileError> {
         let mut row = item.unwrap_or_default();
         let mut is_changed = self.since.is_none();
-        for Version { key, hlc, item, origin } in changes {
+        for Version { key, hlc, item, origin, .. } in changes {
             if hlc < row.hlc {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! Reads files of items and of changes line by line, and finds out whether they are as they were written.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use flate2::bufread::MultiGzDecoder;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use stator_keys::KeyError;
+use stator_model::key::KeySchema;
 use stator_model::value::Item;
 use stator_table::version::{RegionId, Version};
 use stator_types::Hlc;
@@ -72,6 +74,36 @@ impl ItemLines {
     pub fn open(entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
         Lines::open(ITEMS, entry, body).map(Self)
     }
+
+    /// Moves to the next item, and returns only its key attributes. That is several times cheaper than the whole item.
+    pub(crate) fn next_key(&mut self, schema: &KeySchema) -> Option<Result<Item, FileError>> {
+        #[derive(Deserialize)]
+        struct Line<'a> {
+            #[serde(borrow, rename = "Item")]
+            item: BTreeMap<String, &'a RawValue>,
+        }
+        self.0.next(|line| {
+            let Line { mut item } =
+                serde_json::from_slice(line).map_err(|error| error.to_string())?;
+            item.retain(|name, _| schema.attributes().any(|key| key.name == *name));
+            item_of(&serde_json::to_string(&item).map_err(|error| error.to_string())?)
+        })
+    }
+
+    /// Returns the timestamp and the DynamoDB JSON of the item that [`Self::next_key`] has moved to.
+    pub(crate) fn current(&self) -> Result<(Hlc, String), FileError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Line<'a> {
+            #[serde(with = "stamp")]
+            stamp: Hlc,
+            #[serde(borrow)]
+            item: &'a RawValue,
+        }
+        let line = serde_json::from_slice(&self.0.line);
+        let Line { stamp, item } = line.map_err(|error| self.0.damaged(error.to_string()))?;
+        Ok((stamp, item.get().to_owned()))
+    }
 }
 
 impl Iterator for ItemLines {
@@ -106,6 +138,24 @@ pub struct Change {
     pub keys: Item,
     /// The item afterwards as DynamoDB JSON, for [`item_of`]. `None` if it was removed.
     pub new_image: Option<String>,
+    /// What made the change.
+    pub cause: RecordedCause,
+}
+
+/// What made a change, as far as its file says.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RecordedCause {
+    /// A client of this Region.
+    Client,
+    /// The item's time to live has ended.
+    Expiry,
+    /// Another Region of a global table.
+    Replication,
+    /// Releases before 0.6 recorded no cause, and later ones may know more causes.
+    #[default]
+    #[serde(other)]
+    Unknown,
 }
 
 /// The changes of a file.
@@ -135,13 +185,15 @@ impl Iterator for ChangeLines {
             keys: &'a RawValue,
             #[serde(borrow)]
             new_image: Option<&'a RawValue>,
+            #[serde(default)]
+            cause: RecordedCause,
         }
         self.0.next(|line| {
-            let Line { stamp, origin, keys, new_image } =
+            let Line { stamp, origin, keys, new_image, cause } =
                 serde_json::from_slice(line).map_err(|error| error.to_string())?;
             let new_image = new_image.map(|image| image.get().to_owned());
             let origin = origin.map(origin_of).transpose()?;
-            Ok(Change { hlc: stamp, origin, keys: item_of(keys.get())?, new_image })
+            Ok(Change { hlc: stamp, origin, keys: item_of(keys.get())?, new_image, cause })
         })
     }
 }

@@ -10,6 +10,7 @@
 //! {"Stamp":"117440513","Keys":{"pk":{"S":"a"}}}
 //! ```
 //! An item that has a [`StoredItem::origin`](stator_table::StoredItem::origin) also has `"Origin":"<timestamp>-<Region id>"`.
+//! Since release 0.6, a change also has a `Cause`. Older readers ignore it.
 
 use std::io::Write as _;
 
@@ -19,7 +20,7 @@ use flate2::write::GzEncoder;
 use stator_table::codec::CodecError;
 use stator_table::codec_json::{attributes_to_json, string};
 use stator_table::version::Version;
-use stator_types::Hlc;
+use stator_types::{Cause, Hlc};
 
 use crate::entry::{FileEntry, FinishedFile, sha256};
 
@@ -94,7 +95,28 @@ impl ChangeFileWriter {
         key: &[u8],
         item: Option<&[u8]>,
     ) -> Result<(), CodecError> {
+        self.push_caused(None, hlc, origin, key, item)
+    }
+
+    /// Like [`Self::push`], and records what made the change.
+    ///
+    /// # Errors
+    /// [`CodecError::Corrupt`]. The file then is as before.
+    pub fn push_caused(
+        &mut self,
+        cause: Option<Cause>,
+        hlc: Hlc,
+        origin: Option<Version>,
+        key: &[u8],
+        item: Option<&[u8]>,
+    ) -> Result<(), CodecError> {
         self.0.push(hlc, origin, |line| {
+            line.extend_from_slice(match cause {
+                Some(Cause::Client) => br#","Cause":"client""#,
+                Some(Cause::Ttl) => br#","Cause":"expiry""#,
+                Some(Cause::Replication) => br#","Cause":"replication""#,
+                None => b"",
+            });
             line.extend_from_slice(b",\"Keys\":");
             attributes_to_json(key, line)?;
             let Some(item) = item else { return Ok(()) };

@@ -220,7 +220,7 @@ impl<'a> Rights<'a> {
 }
 
 /// The caller's database, with the newest catalog if a leader answers.
-async fn newest(caller: &TableCaller) -> Result<Arc<Database>, ApiError> {
+pub(super) async fn newest(caller: &TableCaller) -> Result<Arc<Database>, ApiError> {
     let database = caller.database().await?;
     match database.cluster.barrier(Instant::now() + NEWEST_WITHIN).await {
         Err(error) if database.cluster.catalog().current().version == 0 => Err(error),
@@ -228,7 +228,7 @@ async fn newest(caller: &TableCaller) -> Result<Arc<Database>, ApiError> {
     }
 }
 
-fn parsed<T>(question: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
+pub(super) fn parsed<T>(question: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
     question.map(|Query(question)| question).map_err(|why| ApiError::validation(why.body_text()))
 }
 
@@ -241,7 +241,7 @@ fn within(name: &str, value: u64, most: u64) -> Result<u64, ApiError> {
 }
 
 /// Returns `error` as a JSON response. A denied access gets status 403 in place of DynamoDB's status.
-fn refused(error: &ApiError) -> Response {
+pub(super) fn refused(error: &ApiError) -> Response {
     let mut response = refuse(error);
     if error.code == ErrorCode::AccessDeniedException {
         *response.status_mut() = StatusCode::FORBIDDEN;

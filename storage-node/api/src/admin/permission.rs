@@ -34,6 +34,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum Permission {
     /// The handler takes a [`TableCaller`], and checks the caller's rights on tables itself.
     OfTables,
+    /// Like [`Self::OfTables`]. The handler also checks this action, whose resource is a table.
+    ReadHistory,
     Read,
     DrainLeaders,
     ReplaceNode,
@@ -54,9 +56,10 @@ pub(super) enum Permission {
 
 impl Permission {
     /// Returns the action that policies and the audit log name.
-    fn action(self) -> &'static str {
+    pub(super) fn action(self) -> &'static str {
         match self {
             Self::OfTables | Self::Read => "stator-admin:Read",
+            Self::ReadHistory => "stator-admin:ReadHistory",
             Self::DrainLeaders => "stator-admin:DrainLeaders",
             Self::ReplaceNode => "stator-admin:ReplaceNode",
             Self::RemoveNode => "stator-admin:RemoveNode",
@@ -72,6 +75,10 @@ impl Permission {
             Self::PackTable => "stator-admin:PackTable",
             Self::Other => "stator-admin:Other",
         }
+    }
+
+    fn is_of_tables(self) -> bool {
+        matches!(self, Self::OfTables | Self::ReadHistory)
     }
 }
 
@@ -176,11 +183,11 @@ async fn verify(
     };
     let body = body.to_bytes();
     // Only the handler checks rights on tables, and a request with another method does not reach it.
-    let is_unchecked = permission == Permission::OfTables && parts.method != http::Method::GET;
+    let is_unchecked = permission.is_of_tables() && parts.method != http::Method::GET;
     let permission = if is_unchecked { Permission::Other } else { permission };
     let (guard, action) = (Arc::clone(&admin.guard), permission.action());
     let requester = authenticate(&guard, &parts, &body).await;
-    let checks_tables = permission == Permission::OfTables;
+    let checks_tables = permission.is_of_tables();
     let decision = requester.as_ref().map_err(Clone::clone).and_then(|requester| {
         if checks_tables {
             return Ok(());

@@ -12,6 +12,7 @@ use stator_table::version::{self, RegionId};
 use stator_types::Hlc;
 
 use super::scratch_file::ScratchFile;
+use crate::read::RecordedCause;
 
 /// So many files of one size become one larger file. So a month of changes needs some dozens of open files at the most.
 const FAN_IN: usize = 16;
@@ -38,17 +39,37 @@ pub(super) struct Version {
     /// The item as DynamoDB JSON; `None` if it was removed.
     pub item: Option<String>,
     pub origin: Option<version::Version>,
+    pub cause: RecordedCause,
 }
 
-/// Which versions of a key are needed: the newest, and if there is a time, also the newest at or before it.
+/// The causes, by their numbers in a run.
+const CAUSES: [RecordedCause; 4] = [
+    RecordedCause::Client,
+    RecordedCause::Expiry,
+    RecordedCause::Replication,
+    RecordedCause::Unknown,
+];
+
+/// Which versions of a key are needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Needed(pub Option<Hlc>);
+pub(super) enum Needed {
+    Newest,
+    /// The newest, and the newest at or before this time.
+    AlsoAt(Hlc),
+    /// The newest at or before this time, and all later ones.
+    AllSince(Hlc),
+}
 
 impl Needed {
     /// Whether nobody needs `before`, because there is `next`, which is not older.
     fn is_replaced(self, before: &Version, next: &Version) -> bool {
-        let is_later = |version: &Version| self.0.is_some_and(|time| version.hlc > time);
-        before.key == next.key && is_later(before) == is_later(next)
+        before.key == next.key
+            && match self {
+                Self::Newest => true,
+                Self::AlsoAt(time) => (before.hlc > time) == (next.hlc > time),
+                // Files may overlap, so a change can come twice.
+                Self::AllSince(time) => next.hlc <= time || before.hlc == next.hlc,
+            }
     }
 }
 
@@ -203,7 +224,7 @@ pub(super) fn next_key<I: Iterator<Item = io::Result<Version>>>(
 }
 
 /// Writes versions one after another: length of the key (u32), key, timestamp (u64), length of the item (u32, all ones for none), item.
-/// Then 0 (u8), or 1 (u8) and the origin's timestamp and Region (u64 each). Integers are big-endian.
+/// Then 0 (u8), or 1 (u8) and the origin's timestamp and Region (u64 each). Last comes the cause (u8). Integers are big-endian.
 fn write_run(
     scratch: &Scratch,
     versions: impl Iterator<Item = io::Result<Version>>,
@@ -215,7 +236,7 @@ fn write_run(
         run.write_all(bytes)
     };
     for version in versions {
-        let Version { key, hlc, item, origin } = version?;
+        let Version { key, hlc, item, origin, cause } = version?;
         put_bytes(&mut run, &key)?;
         run.write_all(&hlc.0.to_be_bytes())?;
         match item {
@@ -227,6 +248,7 @@ fn write_run(
             run.write_all(&origin.timestamp.to_be_bytes())?;
             run.write_all(&origin.region.0.to_be_bytes())?;
         }
+        run.write_all(&[cause as u8])?;
     }
     let mut file = run.into_inner().map_err(io::IntoInnerError::into_error)?;
     file.rewind()?;
@@ -253,7 +275,9 @@ impl RunReader {
             [0] => None,
             [_] => Some(version::Version::new(Hlc(self.read_u64()?), RegionId(self.read_u64()?))),
         };
-        Ok(Version { key, hlc, item, origin })
+        let [cause] = self.read_array()?;
+        let cause = *CAUSES.get(usize::from(cause)).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(Version { key, hlc, item, origin, cause })
     }
 
     fn read_len(&mut self) -> io::Result<u32> {

@@ -234,7 +234,8 @@ impl Part {
                 .map(|image| key.open(place, image))
                 .transpose()
                 .map_err(damaged)?;
-            let pushed = file.push(record.hlc, record.origin, &record.keys, image.as_deref());
+            let ChangeRecord { cause, hlc, origin, .. } = record;
+            let pushed = file.push_caused(Some(cause), hlc, origin, &record.keys, image.as_deref());
             pushed.map_err(damaged)?;
             batch.add(position, value);
             Ok(batch.positions.len() < FILE_RECORDS_MAX && file.len_bytes() < FILE_SIZE_BYTES_MAX)

@@ -29,6 +29,7 @@
 //! | `lineage` | continue an archive when partitions split and move |
 //! | [`window`] | between which times a table can be restored |
 //! | [`source`], `changes`, [`reading`] | find and merge the files that hold a table as of a timestamp |
+//! | `versions` | list the versions of items, for `stator history` and `stator undo` |
 //! | `restore`, [`load`] | fill a new table |
 //! | [`delegation`] | spread the parts of a restore or import over the nodes |
 //! | `comparison` | verify a restored table against its source files |
@@ -71,6 +72,7 @@ pub mod stop;
 mod store_work;
 mod stores;
 mod table_copy;
+mod versions;
 mod warnings;
 pub mod window;
 
@@ -100,6 +102,7 @@ pub struct Backups {
     store_work: StoreWork,
     pins: table_copy::Pins,
     delegated: delegation::Delegated,
+    listings: versions::Listings,
     /// This node's view of the second store, to which backups are mirrored.
     pub second: SecondStore,
     /// Days of recovery for tables that never set it.
@@ -158,6 +161,7 @@ impl Backups {
             store_work: StoreWork::default(),
             pins: Default::default(),
             delegated: Default::default(),
+            listings: Default::default(),
             second: SecondStore::new(second),
             recovery_days: options.recovery_days,
             schedule: options.schedule,

@@ -53,9 +53,7 @@ impl Backups {
         rows: R,
     ) -> Result<R::Output, JobError> {
         let (read, to_merge) = mpsc::channel(FILES_AHEAD);
-        let key = self.has_master_key().then(|| DataKey::generate(&self.cluster.random).into());
-        let scratch = Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES, key };
-        let merge = merge(scratch);
+        let merge = merge(self.new_scratch());
         let merging = self
             .cluster
             .tasks
@@ -67,6 +65,12 @@ impl Backups {
         let reading = async { read_files(source, files, read).await.map_err(JobError::from) };
         let (output, ()) = tokio::try_join!(merging, reading)?;
         Ok(output)
+    }
+
+    /// Returns where to sort changes, with a key of its own if the cluster encrypts.
+    pub(super) fn new_scratch(&self) -> Scratch {
+        let key = self.has_master_key().then(|| DataKey::generate(&self.cluster.random).into());
+        Scratch { directory: self.scratch.clone(), memory_bytes: SORTED_BYTES, key }
     }
 }
 

@@ -180,6 +180,15 @@ impl Backups {
         }
     }
 
+    /// Returns the first and the last timestamp of each recovery window, newest first. A window that is open has no last one.
+    /// `None` if recovery is off.
+    pub(super) fn window_bounds(&self, table: &Table) -> Option<Vec<(Hlc, Option<Hlc>)>> {
+        let state = self.cluster.catalog.current();
+        let (days, since) = recovery_of(&state, table)?;
+        let windows = self.windows_of(&state, table, days, since).into_iter();
+        Some(windows.map(|known| (known.earliest, known.ended)).collect())
+    }
+
     /// Returns the table's recovery windows as the catalog knows them. A table without an archive has none.
     fn windows_of(&self, state: &CatalogState, table: &Table, days: u32, since: u64) -> Vec<Known> {
         let archive = state.archives.get(&table.row.table_id);
@@ -195,7 +204,7 @@ impl Backups {
     }
 
     /// Returns the timestamp through which the table is archived. Waits a limited time for it to reach `wanted`.
-    async fn archived(&self, table: &Table, wanted: Hlc) -> Result<Hlc, ApiError> {
+    pub(super) async fn archived(&self, table: &Table, wanted: Hlc) -> Result<Hlc, ApiError> {
         let deadline = Instant::now() + ASK_WITHIN;
         let archived = self.archive.table_archived_through(table, wanted, deadline).await;
         archived.map(|archived| archived.through).map_err(|_| {
