@@ -79,3 +79,13 @@ def dev_node(folder, *flags):
     """Gives its URL."""
     with DevNode(folder, *flags).killed_at_exit() as node:
         yield node.url
+
+
+def wait_for_window(client, table):
+    """Waits until the recovery window of a table has begun."""
+
+    def has_begun():
+        recovery = client.describe_continuous_backups(TableName=table)["ContinuousBackupsDescription"]
+        return "LatestRestorableDateTime" in recovery["PointInTimeRecoveryDescription"]
+
+    eventually(has_begun)

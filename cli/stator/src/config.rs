@@ -15,6 +15,7 @@ mod regions;
 mod security;
 mod tables;
 mod trigger;
+mod undo;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,7 @@ pub use self::figures::{AdviseOptions, TopOptions, UsageOptions};
 pub use self::gateway::GatewayOptions;
 pub use self::items::{
     DeleteOptions, GetOptions, ItemOutput, ListOptions, PutOptions, QueryOptions, ScanOptions,
-    SearchOptions, SortKeyOptions, SqlOptions, UpdateOptions,
+    SearchOptions, SelectionOptions, SortKeyOptions, SqlOptions, UpdateOptions,
 };
 pub use self::maintenance::{BackupStoreCommand, MaintenanceCommand, TrimStreamOptions};
 pub use self::migrate::{
@@ -48,6 +49,7 @@ pub use self::tables::{
     TableSettingsOptions, UpdateTableOptions, VectorIndexArgument,
 };
 pub use self::trigger::{TriggerCommand, TriggerName, TriggerRunOptions, TriggerSettingsOptions};
+pub use self::undo::{BulkOptions, HistoryOptions, Take, UndoOptions};
 
 /// The name under which kubectl finds this program.
 const PLUGIN_NAME: &str = "kubectl-stator";
@@ -92,9 +94,9 @@ pub enum Command {
     Get(GetOptions),
     /// Write one or more items.
     Put(PutOptions),
-    /// Change attributes of one item, and print the result.
+    /// Change attributes of one item, or of all that meet a condition.
     Update(UpdateOptions),
-    /// Delete one item.
+    /// Delete one item, or all that meet a condition.
     Delete(DeleteOptions),
     /// Read the items of one partition key, from the table or from an index.
     Query(QueryOptions),
@@ -133,6 +135,10 @@ pub enum Command {
     Backups(BackupsOptions),
     /// Delete a backup.
     DeleteBackup(DeleteBackupOptions),
+    /// List the versions of an item in the recovery window.
+    History(HistoryOptions),
+    /// Take back the changes of a period, while the application runs.
+    Undo(UndoOptions),
     /// Restore a backup, or a table as it was at some time, into a new table.
     Restore(RestoreOptions),
     /// Restore all tables of a lost cluster into a new one, from its backup store.

@@ -1,14 +1,18 @@
-//! `stator get`, `put`, `update`, `delete`, `query`, `scan` and `sql`.
+//! `stator get`, `put`, `update`, `delete`, `query`, `scan`, `sql`, `history` and `undo`.
 
+mod bulk;
 mod change;
 mod expression;
 mod file;
+mod history;
 mod list;
 mod listing;
 mod search;
 mod shown;
 mod sql;
 mod typed;
+mod versions;
+mod when;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -22,8 +26,10 @@ use stator_kit::text::Encoding;
 use stator_model::json::{item_to_json, parse_item};
 use stator_model::{ApiError, ErrorCode, Item};
 
+pub(crate) use self::bulk::{delete_many, undo, update_many};
 pub(crate) use self::change::{delete, update};
 use self::file::Input;
+pub(crate) use self::history::history;
 pub(crate) use self::list::{query, scan};
 pub(crate) use self::search::search;
 pub(crate) use self::sql::sql;

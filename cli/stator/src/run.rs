@@ -101,6 +101,14 @@ async fn command(cli: Cli, invocation: Invocation) -> Result<ExitCode> {
             backups::delete(&short().await?.api, options, &tasks).await
         }
         Command::Restore(options) => backups::restore(&short().await?.api, options).await,
+        Command::History(options) => Box::pin(items::history(&short().await?, options)).await,
+        Command::Undo(options) => Box::pin(items::undo(&target, &options)).await,
+        Command::Update(options) if options.selection.is_given() => {
+            Box::pin(items::update_many(&target, &options)).await
+        }
+        Command::Delete(options) if options.selection.is_given() => {
+            Box::pin(items::delete_many(&target, &options)).await
+        }
         Command::Update(options) => items::update(&short().await?.api, options).await,
         Command::Delete(options) => items::delete(&short().await?.api, options).await,
         Command::Sql(options) => items::sql(&short().await?.api, options).await,

@@ -33,6 +33,7 @@ pub struct Table {
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Description {
     pub(crate) table_name: String,
+    pub(crate) table_id: String,
     pub(crate) table_status: String,
     pub(crate) key_schema: Vec<KeySchemaElement>,
     pub(crate) attribute_definitions: Vec<AttributeDefinition>,
@@ -41,7 +42,7 @@ pub(crate) struct Description {
     pub(crate) global_secondary_indexes: Vec<Index>,
     pub(crate) local_secondary_indexes: Vec<Index>,
     pub(crate) vector_indexes: Vec<VectorIndexDescription>,
-    replicas: Vec<Value>,
+    pub(crate) replicas: Vec<Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -129,7 +129,9 @@ impl CallError {
         matches!(self, Self::Refused(error) if error.code == code)
     }
 
-    fn may_have_been_executed(&self) -> bool {
+    /// Whether the service may have executed the request despite this error.
+    #[must_use]
+    pub fn may_have_been_executed(&self) -> bool {
         matches!(self, Self::Unreachable { outage: Outage::NoAnswer, .. })
             || self.has_code(ErrorCode::InternalServerError)
             || self.has_code(ErrorCode::ServiceUnavailable)

@@ -6,6 +6,7 @@ mod kubernetes;
 mod local;
 mod programs;
 mod regions;
+mod undo;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,6 +31,9 @@ pub(crate) struct Options {
     /// With 2, show a global table in two clusters instead. Their data is not kept.
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=2), conflicts_with_all = ["kubernetes", "nodes", "data_dir", "manifest"])]
     regions: u8,
+    /// Show `stator undo` instead: a script ruins a table while customers write.
+    #[arg(long, conflicts_with_all = ["kubernetes", "nodes", "regions", "data_dir", "manifest", "first_port"])]
+    undo: bool,
     /// Folder for the data and the logs, which are kept (default: .stator/demo in the workspace).
     #[arg(long)]
     data_dir: Option<PathBuf>,
@@ -76,6 +80,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         setup::build_tools()?;
         let python = python::environment(python::DEMO)?;
         return kubernetes::demo(target, &manifest, &options.profile, &python, &serving);
+    }
+    if options.undo {
+        return undo::demo(options, &local::prepare(options, &["storage-node", "stator"])?);
     }
     if options.regions > 1 {
         return regions::demo(options, &local::prepare(options, &["storage-node"])?);

@@ -84,6 +84,14 @@ impl Description {
             .unwrap_or(ON_DEMAND_READ_UNITS)
     }
 
+    /// The write units that the table can serve each second.
+    pub(super) fn write_capacity(&self) -> u64 {
+        self.provisioned("WriteCapacityUnits")
+            .or_else(|| positive(&self.other, "/OnDemandThroughput/MaxWriteRequestUnits"))
+            .or_else(|| positive(&self.other, "/WarmThroughput/WriteUnitsPerSecond"))
+            .unwrap_or(ON_DEMAND_WRITE_UNITS)
+    }
+
     /// `None` for an on-demand table.
     pub(super) fn provisioned(&self, units: &str) -> Option<u64> {
         positive(&self.other, &format!("/ProvisionedThroughput/{units}"))

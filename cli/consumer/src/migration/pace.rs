@@ -37,6 +37,15 @@ impl Pacer {
         Ok(Self::new(rate, Description::deserialize(described)?.read_capacity()))
     }
 
+    /// Like [`Self::of_table`], for `percent` of the table's write capacity.
+    ///
+    /// # Errors
+    /// The description lacks required members.
+    pub fn of_writes(percent: u8, described: &serde_json::Value) -> serde_json::Result<Self> {
+        let capacity = Description::deserialize(described)?.write_capacity();
+        Ok(Self::new(ReadRate::PercentOfCapacity(percent), capacity))
+    }
+
     pub(super) fn new(rate: ReadRate, capacity_units: u64) -> Self {
         Self { capacity_units, rate: Mutex::new(rate), paid_at: Mutex::new(Instant::now()) }
     }
@@ -57,15 +66,15 @@ impl Pacer {
     }
 
     /// Waits until the rate has paid for all units so far.
-    pub(super) async fn wait(&self) {
+    pub async fn wait(&self) {
         let paid_at = *self.paid_at.lock();
         if paid_at > Instant::now() {
             sleep_until(paid_at).await;
         }
     }
 
-    /// Counts the units that a read has consumed.
-    pub(super) fn charge(&self, units: f64) {
+    /// Counts the units that a request has consumed.
+    pub fn charge(&self, units: f64) {
         let cost = Duration::try_from_secs_f64(units / self.units_per_second()).unwrap_or_default();
         let (now, mut paid_at) = (Instant::now(), self.paid_at.lock());
         *paid_at = (*paid_at).max(now.checked_sub(BURST).unwrap_or(now)) + cost;

@@ -65,6 +65,11 @@ impl<'t> Scan<'t> {
         Ok(Some(self.advance(client.read("Scan", &request).await?)))
     }
 
+    /// Returns the key after which the next page begins. `None` before the first page and after the last.
+    pub fn position(&self) -> Option<&Value> {
+        self.after.as_ref()
+    }
+
     /// Waits for the read rate, and returns the request for the next page. [`Self::advance`] takes its answer.
     pub(super) async fn next_request(&self) -> Option<Value> {
         if self.is_done {

@@ -8,7 +8,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Items", "get put update delete query scan search sql"),
     ("Moving data", "import export migrate trigger gateway"),
     ("Monitoring", "status top advise usage logs report plan"),
-    ("Backups", "backup backups restore delete-backup recover backup-store"),
+    ("Backups", "history undo backup backups restore delete-backup recover backup-store"),
     ("Regions and security", "peer replica access keys audit"),
     ("Cluster maintenance", "drain"),
 ];

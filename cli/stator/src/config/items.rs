@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, ValueEnum};
 
+use super::BulkOptions;
+
 const GET_EXAMPLES: &str = r#"Examples:
   stator get orders alice o-17
   stator get orders customerId=alice orderId=o-17
@@ -30,6 +32,7 @@ const SEARCH_EXAMPLES: &str = r#"Examples:
 const UPDATE_EXAMPLES: &str = r#"Examples:
   stator update orders alice o-17 --set status=paid --add version=1 --remove note
   stator update orders alice o-17 --set total:=24.90 --if "status = 'open'"
+  stator update orders --where "status = 'payed'" --set status=paid --apply
 
 NAME is a top-level attribute. `stator sql` changes nested attributes and sets."#;
 
@@ -108,8 +111,11 @@ pub struct UpdateOptions {
     #[arg(long = "if")]
     pub condition: Option<String>,
     /// Create the item if it does not exist.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "selection")]
     pub upsert: bool,
+    /// Which items to change in place of one key.
+    #[command(flatten)]
+    pub selection: SelectionOptions,
     /// The output format.
     #[arg(long, short, value_enum, default_value = "table")]
     pub output: ItemOutput,
@@ -126,6 +132,33 @@ pub struct DeleteOptions {
     /// Only if the item meets this condition, written as for `scan --filter`.
     #[arg(long = "if")]
     pub condition: Option<String>,
+    /// Which items to delete in place of one key.
+    #[command(flatten)]
+    pub selection: SelectionOptions,
+}
+
+/// The flags with which `update` and `delete` take many items.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("selection").conflicts_with_all(["key", "condition"]))]
+#[command(mut_group("BulkOptions", |group| group.requires("selection")))]
+pub struct SelectionOptions {
+    /// All items that meet this condition, written as for `scan --filter`. Each write checks it again.
+    #[arg(long = "where", value_name = "CONDITION", group = "selection")]
+    pub filter: Option<String>,
+    /// All items of the table.
+    #[arg(long, group = "selection")]
+    pub all: bool,
+    /// Whether to write, and how fast.
+    #[command(flatten)]
+    pub bulk: BulkOptions,
+}
+
+impl SelectionOptions {
+    /// Whether the command takes many items.
+    #[must_use]
+    pub fn is_given(&self) -> bool {
+        self.all || self.filter.is_some()
+    }
 }
 
 /// The flags of `stator sql`.

@@ -97,7 +97,7 @@ pub(super) fn is_failed_condition(error: &anyhow::Error) -> bool {
         .is_some_and(|call| call.has_code(ErrorCode::ConditionalCheckFailedException))
 }
 
-fn update_expression(
+pub(super) fn update_expression(
     options: &UpdateOptions,
     table: &Table,
     placeholders: &mut Placeholders,

@@ -4,6 +4,8 @@
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
+use stator_model::ApiError;
+use stator_model::expression::ExpressionContext;
 use stator_model::{AttributeValue, Item, Number};
 
 use super::{Request, wire};
@@ -90,6 +92,16 @@ impl Placeholders {
         Ok(())
     }
 
+    /// Parses an expression that has these placeholders, for a command that evaluates it itself.
+    pub(super) fn parse<T>(
+        self,
+        parse: impl FnOnce(&ExpressionContext<'_>) -> Result<T, ApiError>,
+    ) -> Result<T> {
+        let names = serde_json::from_value(Value::Object(self.names))?;
+        let parsed = parse(&ExpressionContext::new(Some(&names), Some(&self.values)));
+        parsed.map_err(|error| anyhow!(error.message.unwrap_or_default()))
+    }
+
     fn number(&mut self, word: &str) -> Result<String> {
         let number = Number::parse(word).map_err(|_| {
             anyhow!(
@@ -104,6 +116,8 @@ impl Placeholders {
         let behind = behind.trim_start();
         Ok(match lower.as_str() {
             _ if before == Some('.') => self.name(word),
+            // `undo` compares the two versions of an item.
+            "old" | "new" if behind.starts_with('.') => self.name(word),
             "between" | "in" if starts_with_bare_name(behind) => {
                 bail!("put the strings after {word} in quotes")
             }

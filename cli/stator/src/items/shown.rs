@@ -75,6 +75,23 @@ fn names<'i>(items: &'i [Item], keys: &[KeyAttribute]) -> Vec<&'i str> {
     names
 }
 
+/// The attributes that differ between two versions of an item, such as `total: 19.9 -> 0, +note: "ring twice", -paid`.
+pub(super) fn difference(before: &Item, after: &Item) -> String {
+    let value = |value| {
+        let mut json = Vec::new();
+        write_plain_value(value, &mut json);
+        shortened(&String::from_utf8_lossy(&json), CELL_WIDTH_MAX)
+    };
+    let names = BTreeSet::from_iter(before.keys().chain(after.keys()));
+    let changes = names.into_iter().filter_map(|name| match (before.get(name), after.get(name)) {
+        (Some(old), Some(new)) if old.data_equal(new) => None,
+        (Some(old), Some(new)) => Some(format!("{name}: {} -> {}", value(old), value(new))),
+        (None, Some(new)) => Some(format!("+{name}: {}", value(new))),
+        (_, None) => Some(format!("-{name}")),
+    });
+    Vec::from_iter(changes).join(", ")
+}
+
 /// A string or a binary value without quotes, and anything else as JSON.
 fn cell(value: &AttributeValue) -> String {
     if let AttributeValue::S(text) = value
