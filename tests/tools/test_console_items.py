@@ -8,6 +8,7 @@ import sys
 from typing import TYPE_CHECKING
 
 import pytest
+from cli_support import wait_for_window
 from console_support import (
     BIG,
     HOSTILE,
@@ -142,6 +143,26 @@ def test_an_item_keeps_every_type_through_all_three_views(page, dev):
     labelled(page, "Value of sk").fill("3")
     submit(page, "Save")
     assert dev.items(name) == [EVERY_TYPE, {**EVERY_TYPE, "sk": {"S": "3"}}]
+
+
+def test_the_history_of_an_item_puts_a_version_back(page, dev):
+    first = {**key("a"), "note": {"S": HOSTILE}}
+    name = dev.table([first])
+    visit(page, dev.url, f"tables/{name}/items")
+    open_item(page, "a")
+    choose(dialog(page), "History")
+    expect(dialog(page)).to_contain_text("has no point-in-time recovery")
+
+    recovery = {"PointInTimeRecoveryEnabled": True}
+    dev.client.update_continuous_backups(TableName=name, PointInTimeRecoverySpecification=recovery)
+    wait_for_window(dev.client, name)
+    dev.client.put_item(TableName=name, Item={**key("a"), "note": {"S": "ruined"}})
+    page.reload()
+    choose(dialog(page), "History")
+    expect(dialog(page).locator("tbody tr").first).to_contain_text('→ "ruined"')
+    press(dialog(page), "Put back")
+    expect(dialog(page)).to_have_count(0)
+    assert dev.client.get_item(TableName=name, Key=key("a"), ConsistentRead=True)["Item"] == first
 
 
 def test_saving_does_not_undo_what_others_wrote(page, dev):

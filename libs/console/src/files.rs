@@ -64,6 +64,7 @@ pub(crate) const FILES: &[(&str, &[u8])] = assets![
     "js/items/editor.js",
     "js/items/export.js",
     "js/items/grid.js",
+    "js/items/history.js",
     "js/items/import.js",
     "js/items/read-form.js",
     "js/items/results.js",

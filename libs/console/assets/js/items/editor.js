@@ -20,12 +20,14 @@ import { openDialog } from "../ui/dialog.js";
 import { fill, focusFirst, h } from "../ui/dom.js";
 import { errorNotice, notice, toast } from "../ui/states.js";
 import { deleteItems } from "./bulk.js";
+import { historyView } from "./history.js";
 import { treeForm } from "./tree-form.js";
 
 const MODES = [
   ["form", "Form"],
   ["plain", "JSON"],
   ["typed", "DynamoDB JSON"],
+  ["history", "History"],
 ];
 
 /** Reads the item anew: the one in the results may be old, or a projection. `onChange` gets `[{before, after}]`. */
@@ -65,18 +67,23 @@ function openEditor({ client, table, stored, draft, onChange }) {
   );
   let current;
   let isTouched = false;
+  let reading = new AbortController();
 
   const showNotes = (item) => {
     sizeNote.textContent = `${size(itemSize(item))} of 400 KiB`;
     moveNote.hidden = !stored || keyIdentity(stored, keys) === keyIdentity(item, keys);
   };
+  const putBack = (item) => write(item).then(dialog.close, dialog.showError);
+  const paneOf = (item) => {
+    if (view.mode === "form") return formPane(item, table);
+    if (view.mode !== "history") return jsonPane(item, keys, view.mode === "typed", attributeNames(client, table));
+    const options = { client, table, key: keyOf(stored, keys), stored, signal: reading.signal, onPutBack: putBack };
+    return { element: historyView(options), read: () => item };
+  };
   const show = (item) => {
-    current = {
-      mode: view.mode,
-      ...(view.mode === "form"
-        ? formPane(item, table)
-        : jsonPane(item, keys, view.mode === "typed", attributeNames(client, table))),
-    };
+    reading.abort();
+    reading = new AbortController();
+    current = { mode: view.mode, ...paneOf(item) };
     fill(pane, current.element);
     showNotes(item);
   };
@@ -91,13 +98,14 @@ function openEditor({ client, table, stored, draft, onChange }) {
   const switchMode = () => {
     try {
       show(isTouched ? current.read() : draft);
-      keep("editor", view.mode);
+      if (view.mode !== "history") keep("editor", view.mode);
     } finally {
       view.mode = current.mode;
       modes.querySelectorAll("input")[MODES.findIndex(([mode]) => mode === view.mode)].checked = true;
     }
   };
-  const modes = choice("View", view, "mode", MODES, attempt(switchMode));
+  const offered = MODES.filter(([mode]) => mode !== "history" || (stored && client.settings.hasAdminApi));
+  const modes = choice("View", view, "mode", offered, attempt(switchMode));
   pane.addEventListener("input", () => {
     isTouched = true;
     try {
@@ -116,8 +124,7 @@ function openEditor({ client, table, stored, draft, onChange }) {
   };
   const checked = () => checkItem(current.read(), keys, indexKeysOf(table));
   const callFor = (item) => (stored ? saveCall(table, stored, item) : createCall(table, item));
-  const save = async () => {
-    const item = checked();
+  const write = async (item) => {
     const call = callFor(item);
     if (!call) return;
     const isUpdate = call.operation === "UpdateItem";
@@ -155,6 +162,7 @@ function openEditor({ client, table, stored, draft, onChange }) {
     );
 
   show(draft);
+  const restoreAddress = key && showInAddress(table, key);
   const dialog = openDialog({
     title: stored ? "Edit item" : "Create item",
     kind: "side",
@@ -169,9 +177,12 @@ function openEditor({ client, table, stored, draft, onChange }) {
       button("Duplicate", attempt(duplicate)),
     ],
     action: stored ? "Save" : "Create",
-    onSubmit: save,
+    onSubmit: async () => write(checked()),
     hasChanges,
-    onClose: key && showInAddress(table, key),
+    onClose: () => {
+      reading.abort();
+      restoreAddress?.();
+    },
   });
   focusFirst(pane);
 }
