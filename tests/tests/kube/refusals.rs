@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::installation::{example, turn};
-use super::kubectl::{get, kubectl, run, try_apply, try_run, wait_condition};
+use super::kubectl::{get, kubectl, run, try_apply, try_run, wait_condition, wait_for};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// An annotation of each manifest tells what the refusal must name.
@@ -69,6 +69,30 @@ fn what_cannot_be_done_is_terminal_and_done_in_no_part() {
     let reason = &condition(&object, "ACK.Terminal")["reason"];
     assert_eq!(reason, "SameRegion", "{object}");
     delete("GlobalTable", "everywhere");
+
+    check_blank_attributes();
+}
+
+/// A list of visible attributes whose last entry is commented out must not show all, whether it is new or changed.
+fn check_blank_attributes() {
+    let gateway = |attributes: &str| {
+        format!(
+            "{{apiVersion: stator.dev/v1alpha1, kind: RestGateway, metadata: {{name: blank}}, \
+             spec: {{roleArn: 'arn:aws:iam::000000000000:role/user', \
+             routes: [{{path: /a, table: absent, methods: [GET], attributes: {attributes}}}]}}}}"
+        )
+    };
+    for (attributes, is_refused) in [("null", true), ("[a]", false), ("null", true)] {
+        try_apply(&gateway(attributes)).unwrap();
+        wait_for("the gateway's verdict", LIMIT, || {
+            let object = get(&["restgateway", "blank"]);
+            let status = &object["status"];
+            let is_current = status["observedGeneration"] == object["metadata"]["generation"];
+            let says_so = status.to_string().contains("attributes has no value");
+            (is_current && says_so == is_refused).then_some(())
+        });
+    }
+    delete("restgateway", "blank");
 }
 
 #[test]
