@@ -196,6 +196,46 @@ def test_a_killed_update_adds_once_and_its_journal_takes_it_back(dev: Caller, tm
     orders.run("undo", *printed_command(resumed.err, "--journal"))
     assert orders.items() == {number: order(number) for number in range(600)} | {300: order(300, paid=1)}
 
+    orders.delete(0)
+    again = orders.run("undo", *printed_command(deleted.err, "--journal"), code=1)
+    assert "taken back already" in again.err and 0 not in orders.items()
+
+
+def test_a_resumed_add_does_not_take_the_applications_add_for_its_own(dev: Caller, tmp_path: pathlib.Path) -> None:
+    orders = orders_of(dev, tmp_path, 600, recovery=False)
+    flags = ["--all", "--add=total=1", "--apply"]
+    orders.kill_in_the_middle("update", *flags)
+    add = {"total": {"Action": "ADD", "Value": {"N": "1"}}}
+    for number in range(600):
+        orders.client.update_item(TableName=orders.name, Key=key(number), AttributeUpdates=add)
+    orders.run("update", *flags, code=None)
+    lines = [json.loads(line) for file in tmp_path.glob("*.conflicts.jsonl") for line in file.read_text().splitlines()]
+    lacking = {number for number, item in orders.items().items() if item != order(number, total=102 + number)}
+    assert lacking == {int(line["Key"]["id"]["N"]) for line in lines}
+    assert len(lacking) <= 8
+
+
+def test_an_unfinished_run_that_was_taken_back_does_not_resume(dev: Caller, tmp_path: pathlib.Path) -> None:
+    orders = orders_of(dev, tmp_path, 600, recovery=False)
+    flags = ["--all", "--set=total:=0", "--apply"]
+    orders.kill_in_the_middle("update", *flags)
+    [running] = tmp_path.glob("*.running")
+    orders.run("undo", f"--journal={running}", "--apply", code=None)
+    assert "was taken back" in orders.run("update", *flags, code=1).err
+
+
+def test_a_conflict_whose_merged_item_is_too_large_can_be_decided(dev: Caller, tmp_path: pathlib.Path) -> None:
+    orders = orders_of(dev, tmp_path, 0)
+    orders.put([order(0) | {"old": {"S": "x" * 300_000}}])
+    began = now()
+    orders.put([order(0)])
+    ended = now()
+    later = order(0) | {"new": {"S": "y" * 300_000}}
+    orders.put([later])
+    applied = orders.run("undo", f"--from={began}", f"--to={ended}", "--apply", code=3)
+    orders.run("undo", *printed_command(applied.err, "--conflicts"), "--take=now")
+    assert orders.items() == {0: later}
+
 
 def test_flags_that_would_be_ignored_are_refused(dev: Caller, tmp_path: pathlib.Path) -> None:
     orders = orders_of(dev, tmp_path, 1, recovery=False)

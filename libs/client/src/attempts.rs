@@ -18,6 +18,18 @@ impl Default for Attempts {
 }
 
 impl Attempts {
+    /// Returns the id of the call, for a caller that must be able to repeat it after a crash.
+    #[must_use]
+    pub fn id(&self) -> u128 {
+        self.id
+    }
+
+    /// Returns the call with this id, after `count` attempts.
+    #[must_use]
+    pub fn of(id: u128, count: u32) -> Self {
+        Self { id, count }
+    }
+
     /// Makes `request` the next attempt.
     pub(crate) fn next(&mut self, request: Builder) -> Builder {
         self.count = self.count.saturating_add(1);

@@ -74,7 +74,7 @@ pub struct UndoOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Take {
-    /// Take the change back, and overwrite the later write.
+    /// Write the values of Before, also over a later write.
     Before,
     /// Leave the item as it is.
     Now,

@@ -50,6 +50,8 @@ struct Job<'a> {
     /// The flags as they were typed. A command with the same ones resumes the run.
     flags: Value,
     origin: Origin,
+    /// Whether the command adds to numbers, so that a value does not tell who wrote it.
+    adds: bool,
     options: &'a BulkOptions,
 }
 
@@ -67,7 +69,7 @@ pub(crate) async fn undo(target: &Target, options: &UndoOptions) -> Result<ExitC
                 filter,
             },
         };
-        Ok(Job { verb: "undo", flags, origin, options: bulk })
+        Ok(Job { verb: "undo", flags, origin, adds: false, options: bulk })
     })
     .await
 }
@@ -84,7 +86,7 @@ pub(crate) async fn update_many(target: &Target, options: &UpdateOptions) -> Res
         })?;
         let origin = Origin::Scan(Arc::new(Rule { filter, update: Some(update) }));
         let flags = json!([set, add, remove, selection.filter]);
-        Ok(Job { verb: "update", flags, origin, options: &selection.bulk })
+        Ok(Job { verb: "update", flags, origin, adds: !add.is_empty(), options: &selection.bulk })
     })
     .await
 }
@@ -93,8 +95,13 @@ pub(crate) async fn delete_many(target: &Target, options: &DeleteOptions) -> Res
     let DeleteOptions { table, selection, .. } = options;
     let filter = condition(selection.filter.as_deref())?;
     let origin = Origin::Scan(Arc::new(Rule { filter, update: None }));
-    let job =
-        Job { verb: "delete", flags: json!([selection.filter]), origin, options: &selection.bulk };
+    let job = Job {
+        verb: "delete",
+        flags: json!([selection.filter]),
+        origin,
+        adds: false,
+        options: &selection.bulk,
+    };
     run_job(target, table, |_, _| Ok(job)).await
 }
 
@@ -140,6 +147,9 @@ async fn preview(
     calendar: &Calendar,
     job: Job<'_>,
 ) -> Result<ExitCode> {
+    if let Origin::Journal(path) = &job.origin {
+        journal::check_not_taken_back(path)?;
+    }
     let mut source = Source::open(job.origin, &link.admin, writer, None).await?;
     let period = source.period().map(|period| period.map(|millis| calendar.show(millis)));
     if let Some([from, to]) = &period {
@@ -159,7 +169,7 @@ async fn apply(
     calendar: &Calendar,
     job: Job<'_>,
 ) -> Result<ExitCode> {
-    let Job { verb, flags, mut origin, options } = job;
+    let Job { verb, flags, mut origin, adds, options } = job;
     let table = writer.table;
     let directory = options.journal_dir.as_deref().unwrap_or_else(|| Path::new(""));
     let path = journal::running_path(directory, table, verb, &flags)?;
@@ -172,6 +182,10 @@ async fn apply(
         ));
         origin.keep_period(state.header.period);
     }
+    let taken_back = if let Origin::Journal(path) = &origin { Some(path.clone()) } else { None };
+    if let (Some(path), None) = (&taken_back, &unfinished) {
+        journal::check_not_taken_back(path)?;
+    }
     let mut source = Source::open(origin, &link.admin, writer, position).await?;
     if let Some([from, to]) = source.period() {
         say(&format!("The changes from {} to {}", calendar.show(from), calendar.show(to)));
@@ -180,7 +194,8 @@ async fn apply(
         Some(unfinished) => unfinished,
         None => Journal::create(&path, Header::new(table, source.period()))?,
     };
-    let finished = Run::new(writer, journal, state).finish(&mut source).await;
+    taken_back.as_deref().map_or(Ok(()), Journal::mark_taken_back)?;
+    let finished = Run::new(writer, journal, state, adds).finish(&mut source).await;
     let (journal, tally) =
         finished.context("the run has stopped, and the same command resumes it")?;
     let name = format!("{}-{verb}-{}", table.name, calendar.now().strftime("%Y%m%dT%H%M%SZ"));

@@ -68,7 +68,8 @@ impl Conflict {
         let key = key_of(&conflict.key, table)?;
         ensure!(key == conflict.key, "Key has other attributes than the table's key");
         for item in [&conflict.before, &conflict.after, &conflict.now].into_iter().flatten() {
-            ensure!(key_of(item, table)? == key, "a version has another key than Key");
+            let has_key = key.iter().all(|(name, value)| item.get(name) == Some(value));
+            ensure!(has_key, "a version has another key than Key");
         }
         Ok(conflict)
     }

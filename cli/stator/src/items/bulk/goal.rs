@@ -38,6 +38,16 @@ pub(super) struct Change {
     pub(super) new: Image,
 }
 
+/// A write with all that it takes to send the same call again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Intent {
+    pub(super) change: Change,
+    pub(super) guard: Guard,
+    /// The id by which Stator recognises a retry.
+    pub(super) call: u128,
+}
+
 pub(super) enum Decision {
     Leave,
     Write(Change, Guard),
@@ -45,6 +55,7 @@ pub(super) enum Decision {
 }
 
 /// What must still be as in [`Change::old`] when the write happens, beside the attributes that it changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Guard {
     /// These attributes.
     Attributes(BTreeSet<String>),

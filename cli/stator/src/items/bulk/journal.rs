@@ -1,6 +1,6 @@
 //! The journal of a run: lines of JSON that are only appended. It resumes the run, and takes it back.
 //!
-//! A run syncs the intents of a batch before it sends the writes, and their outcomes before the next batch. So after a kill,
+//! A run syncs the intents of a few writes before it sends them, and then their outcomes. So after a kill,
 //! only the last intents are in doubt. The calls block: the command has nothing else to do meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +16,7 @@ use stator_model::json::item_to_json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::conflicts::Conflict;
-use super::goal::Change;
+use super::goal::{Change, Goal, Intent};
 use super::tally::Tally;
 use crate::name::segment;
 use crate::table::Table;
@@ -40,7 +40,7 @@ pub(super) struct Header {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Record {
     /// The run is about to send this write.
-    Intent(Change),
+    Intent(Intent),
     Written(Change),
     Conflict(Conflict),
     /// No earlier intent is in doubt: those without an outcome did not happen.
@@ -49,6 +49,8 @@ pub(super) enum Record {
     Checkpoint(Value),
     /// The run was resumed here. Its source may now form other batches than before.
     Resumed,
+    /// Another run has begun to take this one back. A second one could not tell this run's values from later, equal ones.
+    TakenBack,
 }
 
 impl Record {
@@ -56,7 +58,11 @@ impl Record {
     pub(super) fn key(&self) -> Option<&Item> {
         match self {
             Self::Written(Change { key, .. }) | Self::Conflict(Conflict { key, .. }) => Some(key),
-            Self::Intent(_) | Self::Settled | Self::Checkpoint(_) | Self::Resumed => None,
+            Self::Intent(_)
+            | Self::Settled
+            | Self::Checkpoint(_)
+            | Self::Resumed
+            | Self::TakenBack => None,
         }
     }
 }
@@ -75,8 +81,9 @@ pub(super) struct State {
     /// The keys that have an outcome, but that the source may yield again. Each kill adds at most a batch.
     pub(super) done: BTreeSet<Vec<u8>>,
     /// The intents without an outcome, by key.
-    pub(super) in_doubt: BTreeMap<Vec<u8>, Change>,
+    pub(super) in_doubt: BTreeMap<Vec<u8>, Intent>,
     pub(super) tally: Tally,
+    pub(super) is_taken_back: bool,
 }
 
 /// The files of a finished run. One that would be empty is left out.
@@ -140,6 +147,17 @@ impl Journal {
 
     /// Opens the journal of an unfinished run, if there is one.
     pub(super) fn resume(path: &Path) -> Result<Option<(Self, State)>> {
+        let Some((journal, state)) = Self::open(path)? else { return Ok(None) };
+        ensure!(
+            !state.is_taken_back,
+            "the unfinished run in {} was taken back. To begin a new one, delete that file",
+            path.display()
+        );
+        journal.append([&Record::Resumed])?;
+        Ok(Some((journal, state)))
+    }
+
+    fn open(path: &Path) -> Result<Option<(Self, State)>> {
         let journal = match OpenOptions::new().append(true).open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => Self::locked(path, opened.with_context(|| path.display().to_string())?)?,
@@ -157,8 +175,13 @@ impl Journal {
         state.done.extend(batch);
         // A kill may have cut the last line.
         journal.file.set_len(records.whole_bytes)?;
-        journal.append([&Record::Resumed])?;
         Ok(Some((journal, state)))
+    }
+
+    /// Marks the journal at `path` as taken back. That fails while its run is in progress.
+    pub(super) fn mark_taken_back(path: &Path) -> Result<()> {
+        let (journal, state) = Self::open(path)?.context("the journal is gone")?;
+        if state.is_taken_back { Ok(()) } else { journal.append([&Record::TakenBack]) }
     }
 
     fn locked(path: &Path, file: File) -> Result<Self> {
@@ -238,6 +261,7 @@ impl State {
             done: BTreeSet::new(),
             in_doubt: BTreeMap::new(),
             tally: Tally::default(),
+            is_taken_back: false,
         }
     }
 
@@ -245,7 +269,9 @@ impl State {
     fn add(&mut self, record: Record, batch: &mut Vec<Vec<u8>>) {
         self.tally.add(&record);
         match record {
-            Record::Intent(change) => drop(self.in_doubt.insert(identity(&change.key), change)),
+            Record::Intent(intent) => {
+                drop(self.in_doubt.insert(identity(&intent.change.key), intent))
+            }
             Record::Written(Change { key, .. }) | Record::Conflict(Conflict { key, .. }) => {
                 self.in_doubt.remove(&identity(&key));
                 batch.push(identity(&key));
@@ -256,6 +282,7 @@ impl State {
                 batch.clear();
             }
             Record::Resumed => self.done.extend(batch.drain(..)),
+            Record::TakenBack => self.is_taken_back = true,
         }
     }
 }
@@ -300,22 +327,37 @@ impl Iterator for Records {
     }
 }
 
-/// Returns the writes of a journal. The intents that an unfinished run has left in doubt come last.
-pub(super) fn writes(mut records: Records) -> impl Iterator<Item = Result<Change>> {
+/// Fails if another run has begun to take back the journal at `path`.
+pub(super) fn check_not_taken_back(path: &Path) -> Result<()> {
+    for record in Records::open(path)?.1 {
+        ensure!(
+            !matches!(record?, Record::TakenBack),
+            "{} was taken back already. A second time could overwrite later writes",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+/// Returns the goals that take a journal back. The writes that an unfinished run has left in doubt come last, for the user to decide.
+pub(super) fn reverts(mut records: Records) -> impl Iterator<Item = Result<(Item, Goal)>> {
     let mut in_doubt = BTreeMap::new();
     std::iter::from_fn(move || {
         for record in records.by_ref() {
             match record {
-                Ok(Record::Intent(change)) => drop(in_doubt.insert(identity(&change.key), change)),
+                Ok(Record::Intent(Intent { change, .. })) => {
+                    in_doubt.insert(identity(&change.key), change);
+                }
                 Ok(Record::Written(change)) => {
                     in_doubt.remove(&identity(&change.key));
-                    return Some(Ok(change));
+                    return Some(Ok((change.key.clone(), Goal::Revert(change.revert()))));
                 }
                 Ok(Record::Settled) => in_doubt.clear(),
                 Ok(_) => {}
                 Err(error) => return Some(Err(error)),
             }
         }
-        in_doubt.pop_first().map(|(_, change)| Ok(change))
+        let (_, change) = in_doubt.pop_first()?;
+        Some(Ok((change.key.clone(), Goal::Conflict(change.revert()))))
     })
 }

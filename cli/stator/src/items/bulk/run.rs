@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::mem::take;
 
 use anyhow::Result;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::future::try_join_all;
 use indicatif::ProgressBar;
+use stator_client::Attempts;
 
-use super::goal::{Change, Decision};
+use super::goal::{Change, Decision, Intent};
 use super::image::Image;
 use super::journal::{Journal, Record, State, identity};
 use super::source::{BATCH_ITEMS_MAX, Batch, Source, Task};
@@ -15,6 +16,7 @@ use super::tally::Tally;
 use super::write::{Outcome, Writer};
 use crate::progress;
 
+/// So many writes are also the most that a kill leaves in doubt.
 const WRITES_IN_FLIGHT: usize = 8;
 /// How often a write is decided anew because the application was faster. Then the item is a conflict.
 const ROUNDS_MAX: usize = 10;
@@ -51,23 +53,23 @@ pub(super) struct Run<'a> {
     writer: &'a Writer<'a>,
     journal: Journal,
     state: State,
+    /// Whether the writes add to numbers.
+    adds: bool,
     bar: ProgressBar,
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(writer: &'a Writer<'a>, journal: Journal, state: State) -> Self {
-        Self { writer, journal, state, bar: progress::items(0) }
+    pub(super) fn new(writer: &'a Writer<'a>, journal: Journal, state: State, adds: bool) -> Self {
+        Self { writer, journal, state, adds, bar: progress::items(0) }
     }
 
     /// Settles the writes that a kill has left in doubt, and then works to the end of `source`.
     pub(super) async fn finish(mut self, source: &mut Source<'_>) -> Result<(Journal, Tally)> {
         let in_doubt = Vec::from_iter(take(&mut self.state.in_doubt).into_values());
-        let (outcomes, _) = self.judge(in_doubt).await?;
+        let (outcomes, _) = self.send(in_doubt, true).await?;
         self.state.done.extend(outcomes.iter().filter_map(Record::key).map(identity));
         // A later resumption must skip these keys too, whatever checkpoints follow.
-        self.record(&Vec::from_iter(
-            outcomes.into_iter().chain([Record::Settled, Record::Resumed]),
-        ))?;
+        self.record(&Vec::from_iter(outcomes.into_iter().chain([Record::Resumed])))?;
         while let Some(Batch { mut tasks, position }) = source.next().await? {
             tasks.retain(|task| !self.state.done.contains(&identity(&task.key)));
             while !tasks.is_empty() {
@@ -97,29 +99,37 @@ impl<'a> Run<'a> {
                             .push(Record::Conflict(change.conflict(now, "it changes too often")));
                     }
                     Decision::Write(change, guard) => {
-                        records.push(Record::Intent(change.clone()));
-                        writes.push((change, guard));
+                        writes.push(Intent { change, guard, call: Attempts::default().id() });
                     }
                 }
             }
             self.record(&records)?;
-            if writes.is_empty() {
+            let mut outdated = BTreeSet::new();
+            for intents in writes.chunks(WRITES_IN_FLIGHT) {
+                self.record(&Vec::from_iter(intents.iter().cloned().map(Record::Intent)))?;
+                let (outcomes, not_written) = self.send(intents.to_vec(), false).await?;
+                self.record(&outcomes)?;
+                outdated.extend(not_written);
+            }
+            tasks.retain(|task| outdated.contains(&identity(&task.key)));
+            if tasks.is_empty() {
                 break;
             }
-            let writer = self.writer;
-            let sent = stream::iter(writes).map(async |(change, guard)| {
-                let key = identity(&change.key);
-                writer.write(change, &guard).await.map(|outcome| (key, outcome))
-            });
-            let outdated =
-                self.settle(sent.buffer_unordered(WRITES_IN_FLIGHT).try_collect().await?).await?;
-            tasks.retain(|task| outdated.contains(&identity(&task.key)));
         }
         Ok(())
     }
 
-    /// Records the outcomes of a round, and returns the keys whose writes did not happen.
-    async fn settle(&mut self, outcomes: Vec<(Vec<u8>, Outcome)>) -> Result<BTreeSet<Vec<u8>>> {
+    /// Sends writes side by side. Returns the records of their outcomes, and the keys whose writes did not happen.
+    async fn send(
+        &self,
+        intents: Vec<Intent>,
+        were_sent: bool,
+    ) -> Result<(Vec<Record>, BTreeSet<Vec<u8>>)> {
+        let write = async |intent: Intent| {
+            let key = identity(&intent.change.key);
+            self.writer.write(intent, were_sent).await.map(|outcome| (key, outcome))
+        };
+        let outcomes = try_join_all(intents.into_iter().map(write)).await?;
         let mut records = Vec::new();
         let mut outdated = BTreeSet::new();
         let mut in_doubt = Vec::new();
@@ -137,8 +147,7 @@ impl<'a> Run<'a> {
         let (judged, not_written) = self.judge(in_doubt).await?;
         records.extend(judged.into_iter().chain([Record::Settled]));
         outdated.extend(not_written);
-        self.record(&records)?;
-        Ok(outdated)
+        Ok((records, outdated))
     }
 
     /// Judges writes without an answer by their items. Returns the outcomes, and the keys whose writes did not happen.
@@ -148,10 +157,11 @@ impl<'a> Run<'a> {
         let mut not_written = Vec::new();
         for (change, now) in changes.into_iter().zip(&items) {
             match change.has_happened(now) {
-                Some(true) => records.push(Record::Written(change)),
+                Some(true) if !self.adds => records.push(Record::Written(change)),
                 Some(false) => not_written.push(identity(&change.key)),
-                None => {
-                    let reason = "the answer to its write was lost, and it was changed again";
+                // The application may have added the same number.
+                Some(true) | None => {
+                    let reason = "the answer to its write was lost, and its value does not tell whether the write happened";
                     records.push(Record::Conflict(change.conflict(now, reason)));
                 }
             }

@@ -13,7 +13,7 @@ use stator_model::expression::ConditionExpression;
 use stator_model::{AttributeValue, Item};
 
 use super::conflicts;
-use super::goal::{Change, Goal, Rule};
+use super::goal::{Goal, Rule};
 use super::image::Image;
 use super::journal::{self, Records};
 use super::merge::Fold;
@@ -92,8 +92,7 @@ impl<'a> Source<'a> {
             Origin::Journal(path) => file(&|| {
                 let (header, records) = Records::open(&path)?;
                 header.check(table)?;
-                let goal = |change: Change| (change.key.clone(), Goal::Revert(change.revert()));
-                Ok(Box::new(journal::writes(records).map(move |change| change.map(goal))))
+                Ok(Box::new(journal::reverts(records)))
             }),
             Origin::Conflicts(path, take) => file(&|| {
                 let lines = conflicts::read(&path, table)?;

@@ -1,5 +1,6 @@
 //! The counts and samples of a run, as its preview and its result show them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::conflicts::Conflict;
@@ -37,7 +38,7 @@ impl Tally {
         match record {
             Record::Written(change) => self.add_change(change),
             Record::Conflict(conflict) => self.count(Kind::Conflict, || conflict_sample(conflict)),
-            Record::Intent(_) | Record::Settled | Record::Checkpoint(_) | Record::Resumed => {}
+            _ => {}
         }
     }
 
@@ -71,10 +72,10 @@ impl Tally {
     fn outcome(&self, kind: Kind) -> String {
         match kind {
             Kind::Changed => {
-                let names = self
-                    .attributes
-                    .iter()
-                    .map(|(name, count)| format!("{} ({count})", harmless(name)));
+                let mut counts = Vec::from_iter(&self.attributes);
+                counts.sort_by_key(|(_, count)| Reverse(**count));
+                let names =
+                    counts.into_iter().map(|(name, count)| format!("{} ({count})", harmless(name)));
                 let more = self.has_more_attributes.then(|| "and other attributes".to_owned());
                 format!("changed: {}", Vec::from_iter(names.chain(more)).join(", "))
             }

@@ -13,7 +13,7 @@ use stator_model::json::parse_item;
 use stator_model::{ErrorCode, Item};
 use tokio::time::Instant;
 
-use super::goal::{Change, Guard};
+use super::goal::{Change, Guard, Intent};
 use super::image::Image;
 use super::journal::identity;
 use super::merge::is_same;
@@ -84,9 +84,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub(super) async fn write(&self, change: Change, guard: &Guard) -> Result<Outcome> {
-        let (operation, request) = self.request(&change, guard)?;
-        let answer = match self.send(operation, &request).await {
+    /// Sends a write. `was_sent` says that a killed run may have sent it already.
+    pub(super) async fn write(&self, intent: Intent, was_sent: bool) -> Result<Outcome> {
+        let Intent { change, guard, call } = intent;
+        let (operation, request) = self.request(&change, &guard)?;
+        let answer = match self.send(operation, &request, call, was_sent).await {
             (Ok(answer), _) => answer,
             (Err(error), is_in_doubt)
                 if error.has_code(ErrorCode::ConditionalCheckFailedException) =>
@@ -108,7 +110,8 @@ impl<'a> Writer<'a> {
         }
         // No condition can say that an item has no further attributes. Somebody has just added one, so the item comes back.
         let back = Change { key: deletion.key.clone(), old: None, new: deletion.old.clone() };
-        Ok(match Box::pin(self.write(back, guard)).await? {
+        let back = Intent { change: back, guard, call: Attempts::default().id() };
+        Ok(match Box::pin(self.write(back, false)).await? {
             Outcome::Written(_) => Outcome::Outdated,
             _ => Outcome::Written(deletion),
         })
@@ -153,11 +156,17 @@ impl<'a> Writer<'a> {
     /// Retries a conditional write. Also returns whether an earlier attempt may have been executed.
     ///
     /// Stator answers a retry as it answered the first attempt. With DynamoDB, a retry can fail on that attempt's effect.
-    async fn send(&self, operation: &str, request: &Value) -> (Result<Value, CallError>, bool) {
+    async fn send(
+        &self,
+        operation: &str,
+        request: &Value,
+        call: u128,
+        was_sent: bool,
+    ) -> (Result<Value, CallError>, bool) {
         let body = bytes::Bytes::from(request.to_string());
-        let mut attempts = Attempts::default();
+        let mut attempts = Attempts::of(call, was_sent.into());
         let mut pause = Pause::default();
-        let mut is_in_doubt = false;
+        let mut is_in_doubt = was_sent;
         self.writes.wait().await;
         // The first unit is paid ahead, so that the writes that begin together do not all pass at once.
         self.writes.charge(1.0);
