@@ -67,7 +67,7 @@ async fn all_advice(cluster: &NodeProcesses) -> Result<Vec<String>> {
 
 /// `counter` and `jobs` have a hot key by design, and `documents` rewrites wide items.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "cargo xtask test --extended"]
+#[ignore = "cargo xtask test --long"]
 async fn the_well_designed_workloads_get_no_advice_and_the_documents_do() -> Result<()> {
     let _alone = alone().await;
     let folder = tempfile::tempdir()?;
