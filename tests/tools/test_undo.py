@@ -215,6 +215,18 @@ def test_a_resumed_add_does_not_take_the_applications_add_for_its_own(dev: Calle
     assert len(lacking) <= 8
 
 
+def test_a_run_resumes_after_a_kill_during_a_write_that_the_table_refuses(dev: Caller, tmp_path: pathlib.Path) -> None:
+    orders = orders_of(dev, tmp_path, 600, recovery=False)
+    flags = ["--where=id > 0", "--set=total:=0", "--apply"]
+    orders.kill_in_the_middle("update", *flags)
+    change = {"Key": key(0), "Old": order(0), "New": order(0) | {"text": {"S": "x" * 500_000}}}
+    intent = {"Intent": {"Change": change, "Guard": {"Attributes": []}, "Call": 1}}
+    [running] = tmp_path.glob("*.running")
+    whole_lines = running.read_text().rpartition("\n")[0]
+    running.write_text(f"{whole_lines}\n{json.dumps(intent)}\n")
+    assert orders.run("update", *flags).out == "599 items changed: total (599)\n"
+
+
 def test_an_unfinished_run_that_was_taken_back_does_not_resume(dev: Caller, tmp_path: pathlib.Path) -> None:
     orders = orders_of(dev, tmp_path, 600, recovery=False)
     flags = ["--all", "--set=total:=0", "--apply"]

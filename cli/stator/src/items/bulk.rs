@@ -50,7 +50,8 @@ struct Job<'a> {
     /// The flags as they were typed. A command with the same ones resumes the run.
     flags: Value,
     origin: Origin,
-    /// Whether the command adds to numbers, so that a value does not tell who wrote it.
+    /// Whether the command has `--add`. The application may add the same number, so an item's value
+    /// cannot prove that the run's write has happened.
     adds: bool,
     options: &'a BulkOptions,
 }

@@ -16,7 +16,7 @@ use super::tally::Tally;
 use super::write::{Outcome, Writer};
 use crate::progress;
 
-/// So many writes are also the most that a kill leaves in doubt.
+/// How many writes a run sends at a time. A kill leaves at most that many in doubt.
 const WRITES_IN_FLIGHT: usize = 8;
 /// How often a write is decided anew because the application was faster. Then the item is a conflict.
 const ROUNDS_MAX: usize = 10;

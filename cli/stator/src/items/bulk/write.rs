@@ -33,11 +33,11 @@ pub(super) struct Writer<'a> {
 
 /// How a write has ended.
 pub(super) enum Outcome {
-    /// With the item that a deletion has really removed.
+    /// The write has happened. For a deletion, `old` is the item that it has really removed.
     Written(Change),
     /// The item is no longer as the write expected it. Nothing was written.
     Outdated,
-    /// An attempt may have been executed, and a later one found the item changed.
+    /// An attempt may have been executed, and a later one was refused.
     Unknown(Change),
     /// The table does not take the new item, for this reason.
     Refused(Change, String),
@@ -95,8 +95,11 @@ impl<'a> Writer<'a> {
             {
                 return Ok(if is_in_doubt { Outcome::Unknown(change) } else { Outcome::Outdated });
             }
-            (Err(error), false) if error.has_code(ErrorCode::ValidationException) => {
-                return Ok(Outcome::Refused(change, error.to_string()));
+            (Err(error), is_in_doubt) if error.has_code(ErrorCode::ValidationException) => {
+                return Ok(match is_in_doubt {
+                    true => Outcome::Unknown(change),
+                    false => Outcome::Refused(change, error.to_string()),
+                });
             }
             (Err(error), _) => return Err(error.into()),
         };
