@@ -51,7 +51,7 @@ pub struct TimeKey {
     pub places: usize,
     /// The most decimal places that a value has without its trailing zeros.
     pub needed: usize,
-    /// Whether the times have a zone.
+    /// Whether the times are in UTC. Otherwise they are local times or times of day.
     pub is_utc: bool,
 }
 

@@ -52,7 +52,7 @@ pub enum FiguresAnswer {
 pub struct ActivityCounts {
     /// Items and pages that were read.
     pub reads: u64,
-    /// Their read units.
+    /// The read units that those reads have consumed.
     pub read_units: f64,
     /// Items or index entries that were written.
     pub writes: u64,

@@ -39,7 +39,7 @@ pub(super) struct Entry {
     pub(super) data: Bytes,
 }
 
-/// The endpoint, the stream, and a key that follows its files.
+/// A client for one stream of Kinesis or Firehose. It reads its access key again when the files change.
 pub(super) struct Service {
     pub(super) api: Api,
     client: HttpClient,
