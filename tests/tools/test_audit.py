@@ -3,6 +3,7 @@
 import gzip
 import json
 import shutil
+import urllib.parse
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +62,8 @@ def log(tmp_path_factory: pytest.TempPathFactory) -> Path:
         cluster.hand_over(0)
         decoys = b'{"Path": "/decoy", "padding": 1e999, "name": "padded"}'
         Caller(f"http://127.0.0.1:{cluster.ports[0][2]}").send("stator-admin", "GET", "/v1/node", decoys, {})
+        key = urllib.parse.quote(json.dumps({"pk": ITEM["pk"]}), safe="")
+        Caller(cluster.url).send("stator-admin", "GET", f"/v1/tables/audited/versions?key={key}", b"", {})
     finally:
         cluster.stop()
     return folder / "audit"
@@ -89,6 +92,12 @@ def test_data_events_are_the_selected_writes_and_the_refusals(log: Path) -> None
     assert names == {"PutItem", "BatchWriteItem", "ExecuteStatement", "UpdateItem", "Scan"}
     assert {event["requestParameters"]["tableName"] for event in events(log, eventName="PutItem")} == {"audited"}
     assert len(events(log, eventName="BatchWriteItem")[-1]["resources"]) == 2
+
+
+def test_a_read_of_old_values_names_its_caller_and_table(log: Path) -> None:
+    [read] = events(log, eventName="ReadHistory")
+    assert read["userIdentity"]["accessKeyId"] == conformance.ACCESS_KEY
+    assert read["requestParameters"]["path"] == "/v1/tables/audited/versions"
 
 
 def test_padding_hides_no_parameter(log: Path) -> None:

@@ -1,6 +1,7 @@
 """`stator history`, `stator undo`, and `update` and `delete` of many items."""
 
 import datetime
+import gzip
 import json
 import pathlib
 import random
@@ -14,13 +15,17 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import regions_support
 from access_support import Caller, Json, allow
 from botocore.exceptions import ClientError
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, wait_for_window
 from conftest import conformance
 from figures_support import admin_of, api_of, ask, kill, restart
+from regions import Region
+from regions_support import TABLE
 
 pytestmark = pytest.mark.extended
+regions = regions_support.regions
 
 RUINED = "(new.total = 0 AND old.total <> 0) OR attribute_not_exists(new)"
 
@@ -140,6 +145,44 @@ def test_a_period_that_the_archive_lacks_is_refused_before_any_write(dev: Caller
     assert "It has all changes from" in orders.run("undo", "--from=1h ago", "--apply", code=1).err
     assert orders.items()[1] == order(1, total=0)
     assert not list(tmp_path.iterdir())
+
+
+def test_a_lost_file_of_changes_is_refused_before_any_write(tmp_path: pathlib.Path) -> None:
+    store, journals = tmp_path / "store", tmp_path / "journals"
+    store.mkdir()
+    journals.mkdir()
+    with dev_node(tmp_path / "node", f"--backup-store={store.as_uri()}") as url:
+        orders = orders_of(Caller(url), journals, 3)
+        began = now()
+        files: list[set[pathlib.Path]] = []
+        for number in range(3):
+            orders.set(number, "total", 0)
+            # The preview waits until the archive has the change.
+            orders.run("undo", f"--from={began}")
+            files.append({path for path in store.rglob("*.gz") if b"stator-changes" in gzip.decompress(path.read_bytes())})
+        for path in files[1] - files[0]:
+            path.unlink()
+        assert files[1] != files[0]
+        orders.run("undo", f"--from={began}", "--apply", code=1)
+        assert orders.items() == {number: order(number, total=0) for number in range(3)}
+
+
+def test_a_global_table_names_the_region_of_a_write_and_needs_a_flag(regions: list[Region], tmp_path: pathlib.Path) -> None:
+    berlin, paris = regions
+    stator = regions_support.stator(berlin)
+    berlin.put(TABLE, "a", "good")
+    regions_support.await_items(regions, {"a": "good"})
+    stator("update-table", TABLE, "--pitr=on")
+    wait_for_window(berlin.db, TABLE)
+    began = now()
+    paris.put(TABLE, "a", "bad")
+    regions_support.await_items(regions, {"a": "bad"})
+    assert stator("history", TABLE, "a").out.splitlines()[-1].split()[1:3] == [paris.name, "changed"]
+    undo = ["undo", TABLE, f"--from={began}", "--apply"]
+    assert "--allow-global" in stator(*undo, cwd=tmp_path, code=1).err
+    assert berlin.items(TABLE) == {"a": "bad"}
+    stator(*undo, "--allow-global", cwd=tmp_path)
+    regions_support.await_items(regions, {"a": "good"})
 
 
 def test_undo_keeps_good_writes_and_leaves_conflicts_to_a_file(dev: Caller, tmp_path: pathlib.Path) -> None:
@@ -271,8 +314,8 @@ def encrypted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
 
 
 def orders_in(cluster: Any, folder: pathlib.Path, count: int) -> Orders:
-    stator = Stator(f"--endpoint={api_of(cluster, 0).url}", f"--admin={admin_of(cluster, 0).url}")
-    return Orders(api_of(cluster, 0), stator, folder, count)
+    """The commands get only the API port, as those of a guest do."""
+    return Orders(api_of(cluster, 0), Stator(f"--endpoint={api_of(cluster, 0).url}"), folder, count)
 
 
 def test_old_values_need_their_own_permission_and_that_to_read_the_item(encrypted: Any, tmp_path: pathlib.Path) -> None:
@@ -289,12 +332,17 @@ def test_old_values_need_their_own_permission_and_that_to_read_the_item(encrypte
         ([history, own], [200, 403, 403]),
         ([history, allow("dynamodb:Scan")], [403, 403, 200]),
     ]:
-        user = api_of(encrypted, 0).new_user(*statements).at(admin_of(encrypted, 0).url)
-        assert [ask(user, f"/v1/tables/{orders.name}/versions{path}")[0] for path in paths] == expected, statements
+        user = api_of(encrypted, 0).new_user(*statements)
+        for caller in (user, user.at(admin_of(encrypted, 0).url)):
+            found = [ask(caller, f"/v1/tables/{orders.name}/versions{path}")[0] for path in paths]
+            assert found == expected, statements
+    for path in ("/v1/cluster", f"/v1/tables/{orders.name}/partitions", "/v1/tables/a/b/versions"):
+        assert api_of(encrypted, 0).send("stator-admin", "GET", path, b"", {})[0] == 404
 
 
-def test_undo_survives_kills_while_customers_pay(encrypted: Any, tmp_path: pathlib.Path) -> None:
-    count = 1_100
+@pytest.mark.parametrize("ruined", [1_000, pytest.param(10_000, marks=pytest.mark.long)])
+def test_undo_survives_kills_while_customers_pay(encrypted: Any, tmp_path: pathlib.Path, ruined: int) -> None:
+    count = ruined + ruined // 10
     orders = orders_in(encrypted, tmp_path, count)
     # The journal of the good writes: how often each order was paid. One thread writes it.
     paid: dict[int, int] = {}
@@ -315,8 +363,8 @@ def test_undo_survives_kills_while_customers_pay(encrypted: Any, tmp_path: pathl
         paying = pool.submit(pay)
         try:
             began = now()
-            list(pool.map(lambda number: orders.set(number, "total", 0), range(1_000)))
-            list(pool.map(orders.delete, range(1_000, count)))
+            list(pool.map(lambda number: orders.set(number, "total", 0), range(ruined)))
+            list(pool.map(orders.delete, range(ruined, count)))
             flags = [f"--from={began}", f"--where={RUINED}", "--apply"]
             orders.kill_in_the_middle("undo", *flags)
             kill(encrypted, 2)
@@ -325,7 +373,7 @@ def test_undo_survives_kills_while_customers_pay(encrypted: Any, tmp_path: pathl
         finally:
             stop.set()
         paying.result()
-    assert resumed.out == "1000 items changed: total (1000)\n100 items put back\n"
+    assert resumed.out == f"{ruined} items changed: total ({ruined})\n{ruined // 10} items put back\n"
     assert len(paid) > 10
     assert orders.items() == {n: order(n, **({"paid": paid[n]} if n in paid else {})) for n in range(count)}
 

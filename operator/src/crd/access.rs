@@ -203,8 +203,9 @@ pub struct Grant {
     /// A service account of this namespace.
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub service_account: String,
-    /// `read`: items, indexes and the stream. `write`: also put, update and delete items.
-    #[schemars(extend("enum" = ["read", "write"]))]
+    /// `read`: items, indexes and the stream. `write`: also put, update and delete items. `undo`: also read the earlier
+    /// versions of items, for `stator history` and `stator undo`.
+    #[schemars(extend("enum" = ["read", "write", "undo"]))]
     pub level: String,
 }
 

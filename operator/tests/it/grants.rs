@@ -22,9 +22,13 @@ fn long(number: usize) -> String {
 impl World {
     /// Applies a Table that the service account `web` may write.
     fn apply_granted(&self, number: usize, name: &str) {
+        self.apply_at_level(number, name, "write");
+    }
+
+    fn apply_at_level(&self, number: usize, name: &str, level: &str) {
         let mut spec = self.api.get(TABLE).unwrap()["spec"].clone();
         spec["tableName"] = json!(name);
-        spec["stator"] = json!({"access": [{"serviceAccount": "web", "level": "write"}]});
+        spec["stator"] = json!({"access": [{"serviceAccount": "web", "level": level}]});
         self.apply(&path(number), "Table", spec);
     }
 
@@ -39,6 +43,11 @@ impl World {
 
     /// The names of the tables on which `web` may call `action`.
     fn allowed(&self, action: &str) -> BTreeSet<String> {
+        self.tables_with(&format!("dynamodb:{action}"))
+    }
+
+    /// As [`Self::allowed`], for an action with its prefix.
+    fn tables_with(&self, action: &str) -> BTreeSet<String> {
         let role = self.entity(WEB).unwrap();
         let attached = role
             .attached
@@ -48,11 +57,7 @@ impl World {
         for text in attached.chain(role.inline.values().cloned()) {
             let document: Value = serde_json::from_str(&text).unwrap();
             for statement in document["Statement"].as_array().unwrap() {
-                if statement["Action"]
-                    .as_array()
-                    .unwrap()
-                    .contains(&json!(format!("dynamodb:{action}")))
-                {
+                if statement["Action"].as_array().unwrap().contains(&json!(action)) {
                     let arns: Vec<String> = from_value(statement["Resource"].clone()).unwrap();
                     let names = arns.iter().map(|arn| arn.split_once('/').unwrap().1.to_owned());
                     tables.extend(names.filter(|name| !name.ends_with("/*")));
@@ -141,6 +146,26 @@ async fn grants_beyond_the_quota_of_older_nodes_fail_alone_and_hold_up_no_revoca
     world.database.iam.0.lock().attached_max = None;
     world.access_pass().await;
     assert_eq!(world.allowed("PutItem").len(), 201);
+}
+
+#[tokio::test]
+async fn only_the_level_undo_reads_history_and_a_lower_level_revokes_that() {
+    let world = world().await;
+    let levels = ["read", "write", "undo"];
+    // So many that the overflow policies have each level too.
+    let level_of = |number: usize| levels[number % 3];
+    (0..30).for_each(|number| world.apply_at_level(number, &long(number), level_of(number)));
+    for _ in 0..2 {
+        world.access_pass().await;
+    }
+    let undoable = BTreeSet::from_iter((0..30).filter(|it| level_of(*it) == "undo").map(long));
+    assert_eq!(world.tables_with("stator-admin:ReadHistory"), undoable);
+    assert_eq!((world.allowed("Scan").len(), world.allowed("PutItem").len()), (30, 20));
+    assert_eq!(world.settled(&path(29)).await, "Synced");
+
+    (0..30).for_each(|number| world.apply_granted(number, &long(number)));
+    world.access_pass().await;
+    assert_eq!(world.tables_with("stator-admin:ReadHistory"), BTreeSet::new());
 }
 
 #[tokio::test]

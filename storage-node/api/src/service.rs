@@ -62,8 +62,8 @@ pub trait RegionalDatabases: Send + Sync {
 
 /// A port of a node, by what it answers beside the DynamoDB API.
 pub enum Port {
-    /// Nothing.
-    Api,
+    /// At most the versions of items.
+    Api(Option<Router>),
     /// The only port of `dev`: the console, and the admin API if only this machine can reach the port.
     Dev(Option<Router>),
     /// The console and the admin API. The DynamoDB API is here for the console, so other websites may not call it.
@@ -105,7 +105,7 @@ impl Api {
             snapshot: Mutex::default(),
             snapshot_readers: Mutex::default(),
             others,
-            port: Port::Api,
+            port: Port::Api(None),
             console,
             metrics,
             memory,
@@ -142,7 +142,9 @@ impl Api {
             (&Method::POST, SNAPSHOT_PATH) => {
                 return Box::pin(self.answer_poll(&parts, body)).await;
             }
-            (&Method::GET, "/") if !matches!(self.port, Port::Api) && is_from_browser(&parts) => {
+            (&Method::GET, "/")
+                if !matches!(self.port, Port::Api(_)) && is_from_browser(&parts) =>
+            {
                 let mut response = self.front.text(StatusCode::TEMPORARY_REDIRECT, "");
                 response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
                 response
@@ -201,7 +203,10 @@ impl Api {
         body: Incoming,
     ) -> Option<Response<Full<Bytes>>> {
         let admin = match &self.port {
-            Port::Api => {
+            Port::Api(versions) if super::admin::is_path_of_versions(parts.uri.path()) => {
+                versions.as_ref()
+            }
+            Port::Api(_) => {
                 let is_console = parts.uri.path().split('/').nth(1) == Some("console");
                 return is_console
                     .then(|| self.front.text(StatusCode::NOT_FOUND, CONSOLE_ELSEWHERE));

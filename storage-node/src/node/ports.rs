@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use prometheus_client::registry::Registry;
 use stator_access::{Authenticator, Service};
 use stator_api::admin::{Admin, Caches};
@@ -97,21 +96,20 @@ impl Ports<'_> {
     }
 
     fn serve_admin(&self, listener: TcpListener, metrics: ApiMetrics) {
-        let api = Arc::new(self.api(None, metrics).at(Port::Admin(self.admin(None))));
+        let api = Arc::new(self.api(None, metrics).at(Port::Admin(self.admin(None).router())));
         let answer = move |request| Arc::clone(&api).answer(request);
         let tasks = &self.node.tasks.node;
         stator_kit::http::serve(listener, self.server_options("admin"), answer, tasks);
     }
 
-    fn admin(&self, others: Option<Arc<dyn RegionalDatabases>>) -> Router {
-        let admin = Admin::new(
+    fn admin(&self, others: Option<Arc<dyn RegionalDatabases>>) -> Arc<Admin> {
+        Admin::new(
             Arc::clone(&self.node.database),
             Arc::clone(self.bootstrap),
             self.guard(),
             others,
             Caches::new(self.options.cache_metrics.clone(), &self.node.tasks.node),
-        );
-        admin.router()
+        )
     }
 
     fn serve_ops(&self, listener: TcpListener, registry: Arc<Registry>) {
@@ -130,8 +128,10 @@ impl Ports<'_> {
         // `dev` has no admin port. Its API's port stands in for it if only this machine can reach it.
         let is_local = self.node.addresses.api.is_some_and(|address| address.ip().is_loopback());
         let port = match self.options.regions {
-            Regions::Every => Port::Dev(is_local.then(|| self.admin(others.clone()))),
-            Regions::Own | Regions::Beside(_) => Port::Api,
+            Regions::Every => Port::Dev(is_local.then(|| self.admin(others.clone()).router())),
+            Regions::Own | Regions::Beside(_) => {
+                Port::Api(Some(self.admin(others.clone()).router_of_versions()))
+            }
         };
         let api = Arc::new(self.api(others, metrics).at(port));
         let http = ServerOptions {

@@ -37,23 +37,38 @@ const WRITE: [&str; 7] = [
     "PartiQLUpdate",
     "PartiQLDelete",
 ];
+/// The action of `stator history` and `stator undo`.
+const READ_HISTORY: &str = "stator-admin:ReadHistory";
 
 /// IAM's quota of policies that are attached to one role. Storage nodes of release 0.4 refuse more than 20.
 const OVERFLOW_POLICIES_MAX: usize = 320;
 /// IAM's quota for the characters of a managed policy.
 const MANAGED_SIZE_MAX: usize = 6_144;
-/// The characters of both statements without their resources, rounded up.
-const STATEMENTS_SIZE: usize = 1_000;
+/// The characters of the statements of all levels without their resources, rounded up.
+const STATEMENTS_SIZE: usize = 1_450;
 /// The start of a table's ARN in an overflow policy. It is short, because a cluster has only one Region and account.
 const SHORT_ARN: &str = "arn:aws:dynamodb:*:*:table/";
 
-/// What a grant allows. `Write` includes `Read`.
+/// What a grant allows. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Reads of items, indexes and the stream.
     Read,
     /// Also writes of items.
     Write,
+    /// Also reads of the earlier versions of items.
+    Undo,
+}
+
+impl Level {
+    /// Returns the level of a manifest. One that this release does not know allows the least.
+    pub fn named(name: &str) -> Self {
+        match name {
+            "undo" => Self::Undo,
+            "write" => Self::Write,
+            _ => Self::Read,
+        }
+    }
 }
 
 /// The level of each granted table, by the table's name.
@@ -207,17 +222,25 @@ impl Part {
             (!statements.is_empty())
                 .then(|| json!({"Version": "2012-10-17", "Statement": statements}).to_string())
         };
-        let (read, write, with_children) = (Level::Read, Level::Write, ["", "/*"]);
+        let with_children = ["", "/*"];
+        let allow_at = |level: Level, actions: &[&str], ends: &[&str]| {
+            allow(actions, level == Level::Undo, &arns(&[level], ends))
+        };
         let all = match &self.policy {
-            None => vec![
-                ("read", document(vec![allow(&READ, &arns(&[read, write], &with_children))])),
-                ("write", document(vec![allow(&WRITE, &arns(&[write], &[""]))])),
-            ],
+            None => {
+                let readable = arns(&[Level::Read, Level::Write, Level::Undo], &with_children);
+                let writes = [Level::Write, Level::Undo].map(|it| allow_at(it, &WRITE, &[""]));
+                vec![
+                    ("read", document(vec![allow(&READ, false, &readable)])),
+                    ("write", document(writes.into())),
+                ]
+            }
             Some(policy) => {
                 let both = [READ.as_slice(), &WRITE].concat();
                 let statements = vec![
-                    allow(&READ, &arns(&[read], &with_children)),
-                    allow(&both, &arns(&[write], &with_children)),
+                    allow_at(Level::Read, &READ, &with_children),
+                    allow_at(Level::Write, &both, &with_children),
+                    allow_at(Level::Undo, &both, &with_children),
                 ];
                 vec![(policy.name.as_str(), document(statements))]
             }
@@ -226,9 +249,10 @@ impl Part {
     }
 }
 
-/// `None` without resources.
-fn allow(actions: &[&str], resources: &BTreeSet<String>) -> Option<Value> {
-    let actions: Vec<String> = actions.iter().map(|action| format!("dynamodb:{action}")).collect();
+/// Returns a statement for these actions of DynamoDB, or `None` without resources.
+fn allow(actions: &[&str], reads_history: bool, resources: &BTreeSet<String>) -> Option<Value> {
+    let mut actions = Vec::from_iter(actions.iter().map(|action| format!("dynamodb:{action}")));
+    actions.extend(reads_history.then(|| READ_HISTORY.to_owned()));
     (!resources.is_empty())
         .then(|| json!({"Effect": "Allow", "Action": actions, "Resource": resources}))
 }
@@ -243,8 +267,12 @@ fn parse(documents: &[&String]) -> Grants {
         // The plan replaces a document that somebody has made unreadable.
         let Ok(document) = serde_json::from_str::<Value>(text) else { continue };
         for statement in list(&document, "Statement") {
-            let writes = list(statement, "Action").any(|action| action == "dynamodb:PutItem");
-            let level = if writes { Level::Write } else { Level::Read };
+            let levels = list(statement, "Action").map(|action| match action.as_str() {
+                Some(READ_HISTORY) => Level::Undo,
+                Some("dynamodb:PutItem") => Level::Write,
+                _ => Level::Read,
+            });
+            let level = levels.max().unwrap_or(Level::Read);
             let tables =
                 list(statement, "Resource").filter_map(|arn| arn.as_str()?.split('/').nth(1));
             tables.for_each(|table| raise(&mut grants, table.to_owned(), level));

@@ -291,7 +291,7 @@ impl Builder<'_> {
         for table in &objects.tables {
             let namespace = table.metadata.namespace.as_deref().unwrap_or(&host);
             for grant in table.spec.grants() {
-                let level = if grant.level == "write" { Level::Write } else { Level::Read };
+                let level = Level::named(&grant.level);
                 let grants = accounts.entry((namespace, &grant.service_account)).or_default();
                 grants.insert(table.spec.table_name.clone(), level);
             }
