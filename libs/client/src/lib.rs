@@ -177,28 +177,17 @@ impl Client {
         body: Bytes,
         is_idempotent: bool,
     ) -> Result<Bytes, CallError> {
-        let retries_long = self.retry_policy == RetryPolicy::Long;
-        let until = Instant::now() + Duration::from_secs(if retries_long { 120 } else { 10 });
-        let mut pause = Pause::default();
+        let mut retries = Retries::new(self.retry_policy);
         let mut attempts = Attempts::default();
         loop {
             let failure = match self.attempt(operation, body.clone(), &mut attempts).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
-            let may_help = match &failure {
-                _ if !is_idempotent && failure.may_have_been_executed() => false,
-                CallError::Refused(error) => error.code.is_retryable(),
-                CallError::Unreachable { outage, .. } => {
-                    retries_long
-                        && !matches!(outage, Outage::Tls | Outage::UnknownCa | Outage::Certificate)
-                }
-                CallError::Declined(_) | CallError::NotServed { .. } => false,
-            };
-            if !may_help || Instant::now() >= until {
+            let may_repeat = is_idempotent || !failure.may_have_been_executed();
+            if !may_repeat || !retries.wait_after(&failure).await {
                 return Err(failure);
             }
-            pause.wait().await;
         }
     }
 
@@ -377,6 +366,41 @@ fn copy_of(request: &Builder) -> Option<Builder> {
     let mut copy = Request::builder().method(request.method_ref()?).uri(request.uri_ref()?);
     copy.headers_mut()?.clone_from(request.headers_ref()?);
     Some(copy)
+}
+
+/// Decides whether a failed call gets another attempt.
+#[derive(Debug)]
+pub struct Retries {
+    policy: RetryPolicy,
+    until: Instant,
+    pause: Pause,
+}
+
+impl Retries {
+    /// Starts the time that `policy` allows.
+    #[must_use]
+    pub fn new(policy: RetryPolicy) -> Self {
+        let seconds = if policy == RetryPolicy::Long { 120 } else { 10 };
+        let until = Instant::now() + Duration::from_secs(seconds);
+        Self { policy, until, pause: Pause::default() }
+    }
+
+    /// Returns `true` after a pause if another attempt can help, and else `false` at once.
+    pub async fn wait_after(&mut self, failure: &CallError) -> bool {
+        let may_help = match failure {
+            CallError::Refused(error) => error.code.is_retryable(),
+            CallError::Unreachable { outage, .. } => {
+                self.policy == RetryPolicy::Long
+                    && !matches!(outage, Outage::Tls | Outage::UnknownCa | Outage::Certificate)
+            }
+            CallError::Declined(_) | CallError::NotServed { .. } => false,
+        };
+        if !may_help || Instant::now() >= self.until {
+            return false;
+        }
+        self.pause.wait().await;
+        true
+    }
 }
 
 /// Growing pauses between attempts, each with a random part, so that many clients do not come back at once.

@@ -1,22 +1,15 @@
 //! Reads the versions of items from the admin API, page by page.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::value::RawValue;
 use stator_admin_api::{ItemVersion, VersionsPage, VersionsRequest};
-use stator_client::{CallError, Client, Pause, RetryPolicy};
+use stator_client::{Client, Retries, RetryPolicy};
 use stator_model::Item;
 use stator_model::json::parse_item;
-use tokio::time::Instant;
 
 use super::no_item;
 use crate::name::segment;
-
-/// How long a request is retried. Any node can continue the list, so a long job survives the restart of one.
-const RETRY_SHORT: Duration = Duration::from_secs(10);
-const RETRY_LONG: Duration = Duration::from_secs(120);
 
 /// A list of versions in progress.
 pub(super) struct Versions<'a> {
@@ -59,24 +52,14 @@ impl<'a> Versions<'a> {
 
     async fn page(&self) -> Result<VersionsPage> {
         let path = format!("/v1/tables/{}/versions?{}", segment(self.table)?, self.query());
-        let is_long = self.admin.retry_policy == RetryPolicy::Long;
-        let until = Instant::now() + if is_long { RETRY_LONG } else { RETRY_SHORT };
-        let mut pause = Pause::default();
+        // Any node can continue the list. But an endpoint that has never answered is probably the wrong one.
+        let policy = if self.has_answered { self.admin.retry_policy } else { RetryPolicy::Short };
+        let mut retries = Retries::new(policy);
         loop {
-            let error = match self.admin.get(&path).await {
-                Ok(page) => return Ok(page),
-                Err(error) => error,
-            };
-            let may_pass = match &error {
-                CallError::Refused(refusal) => refusal.code.is_retryable(),
-                // An endpoint that has never answered is probably the wrong one.
-                CallError::Unreachable { .. } => self.has_answered,
-                CallError::Declined(_) | CallError::NotServed { .. } => false,
-            };
-            if !may_pass || Instant::now() >= until {
-                return Err(error.into());
+            match self.admin.get(&path).await {
+                Err(error) if retries.wait_after(&error).await => {}
+                outcome => return Ok(outcome?),
             }
-            pause.wait().await;
         }
     }
 

@@ -3,15 +3,13 @@
 //! The writes use the parameters `Expected` and `AttributeUpdates`, because an expression has no space for a wide item.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::{Map, Value, json};
-use stator_client::{Attempts, CallError, Client, Pause};
+use stator_client::{Attempts, CallError, Client, Pause, Retries, RetryPolicy};
 use stator_consumer::migration::{Pacer, ReadRate};
 use stator_model::json::parse_item;
 use stator_model::{ErrorCode, Item};
-use tokio::time::Instant;
 
 use super::goal::{Change, Guard, Intent};
 use super::image::Image;
@@ -20,9 +18,6 @@ use super::merge::is_same;
 use super::source::BATCH_ITEMS_MAX;
 use crate::items::{key_of, no_item, wire};
 use crate::table::{Table, describe};
-
-/// How long a call is retried, so that a run survives the restart of a node.
-const RETRY_MAX: Duration = Duration::from_secs(120);
 
 pub(super) struct Writer<'a> {
     pub(super) client: &'a Client,
@@ -168,12 +163,11 @@ impl<'a> Writer<'a> {
     ) -> (Result<Value, CallError>, bool) {
         let body = bytes::Bytes::from(request.to_string());
         let mut attempts = Attempts::of(call, was_sent.into());
-        let mut pause = Pause::default();
         let mut is_in_doubt = was_sent;
         self.writes.wait().await;
         // The first unit is paid ahead, so that the writes that begin together do not all pass at once.
         self.writes.charge(1.0);
-        let until = Instant::now() + RETRY_MAX;
+        let mut retries = Retries::new(RetryPolicy::Long);
         loop {
             let error = match self.client.attempt(operation, body.clone(), &mut attempts).await {
                 Ok(answer) => {
@@ -183,16 +177,10 @@ impl<'a> Writer<'a> {
                 }
                 Err(error) => error,
             };
-            let may_pass = match &error {
-                CallError::Refused(refusal) => refusal.code.is_retryable(),
-                CallError::Unreachable { .. } => true,
-                CallError::Declined(_) | CallError::NotServed { .. } => false,
-            };
-            if !may_pass || Instant::now() >= until {
+            if !retries.wait_after(&error).await {
                 return (Err(error), is_in_doubt);
             }
             is_in_doubt |= error.may_have_been_executed();
-            pause.wait().await;
         }
     }
 }
