@@ -28,6 +28,8 @@ mod counts;
 mod deletion;
 #[path = "bench/insights.rs"]
 mod insights;
+#[path = "bench/isolation.rs"]
+mod isolation;
 #[path = "bench/latency.rs"]
 mod latency;
 #[path = "bench/load_curve.rs"]
@@ -44,6 +46,8 @@ mod page;
 mod pool;
 #[path = "bench/postgres.rs"]
 mod postgres;
+#[path = "bench/probe.rs"]
+mod probe;
 #[path = "bench/processors.rs"]
 mod processors;
 #[path = "bench/reads.rs"]
@@ -56,6 +60,8 @@ mod servers;
 mod sides;
 #[path = "bench/steady.rs"]
 mod steady;
+#[path = "bench/undo.rs"]
+mod undo;
 #[path = "bench/workloads.rs"]
 mod workloads;
 
@@ -132,6 +138,9 @@ pub(crate) struct Options {
     /// clients. A short run is `--overload 600 --seconds 8 --only counter`.
     #[arg(long, value_name = "CLIENTS", num_args = 0..=1, default_missing_value = "6000")]
     overload: Option<usize>,
+    /// Instead of all rows, measures another table's writes beside bulk loaders, stream readers and busy indexes.
+    #[arg(long)]
+    isolation: bool,
     /// Instead of all rows, offers the workload `sessions` rising rates for `--seconds` each, up to twice its capacity.
     #[arg(long)]
     load: bool,
@@ -142,6 +151,9 @@ pub(crate) struct Options {
     /// backups.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
     backup: Option<u64>,
+    /// Instead of all rows, compares `stator history` and `stator undo` with a restore of a table with this many items.
+    #[arg(long)]
+    undo: Option<u64>,
     /// Instead of all rows, compares Stator with this etcd program and with Redis.
     #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out"])]
     etcd: Option<PathBuf>,
@@ -253,6 +265,9 @@ fn main() -> Result<()> {
     if let Some(items) = options.latency {
         return latency::run(&runtime, &options, items);
     }
+    if let Some(items) = options.undo {
+        return undo::run(&runtime, &options, items);
+    }
     if options.reads {
         return runtime.block_on(reads::run(&options));
     }
@@ -272,6 +287,9 @@ fn main() -> Result<()> {
             Some(clients) => runtime.block_on(overload::run(&options, clients)),
             None => runtime.block_on(load_curve::run(&options)),
         };
+    }
+    if options.isolation {
+        return runtime.block_on(isolation::run(&options));
     }
     if options.contention {
         return runtime.block_on(contention::run(&options));

@@ -20,8 +20,8 @@ const POSTGRESQL: &str = "postgresql=18.6";
 #[derive(Args)]
 pub(crate) struct Options {
     /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency` and for each side of `steady`.
-    /// For `overload`, the length of the overload: 20. For `load`, that of each rate: 10.
-    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "load", "10")]))]
+    /// For `overload` and `isolation`, the length of the load: 20. For `load`, that of each rate: 10.
+    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "isolation", "20"), ("subject", "load", "10")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -38,8 +38,9 @@ pub(crate) struct Options {
     /// Measure only the rows whose name contains this text, and print them instead of writing a page. Repeatable.
     #[arg(long, conflicts_with = "scale")]
     only: Vec<String>,
-    /// Number of items in the large table. For `latency` the default is 300000, over four times the engine's cache.
-    #[arg(long, default_value = "10000000", default_value_if("subject", "latency", "300000"))]
+    /// Number of items in the large table. For `latency` the default is 300000, over four times the engine's cache. For `undo` it is
+    /// a million.
+    #[arg(long, default_value = "10000000", default_value_ifs([("subject", "latency", "300000"), ("subject", "undo", "1000000")]))]
     items: String,
     /// For `latency`, the arrival rate in percent of the full rate.
     #[arg(long, default_value = "50")]
@@ -69,6 +70,8 @@ enum Subject {
     Redis,
     /// Backup, restore, export and import of `--items` items, and clients during a backup.
     Backup,
+    /// `stator history` and `stator undo` beside a restore of `--items` items, and an application's p99 meanwhile.
+    Undo,
     /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
     Regions,
     /// A trigger: latency, the cost of an idle worker, and the rate of one worker.
@@ -85,6 +88,8 @@ enum Subject {
     Workloads,
     /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
     Overload,
+    /// Another table's writes beside bulk loaders, stream readers and busy global indexes.
+    Isolation,
     /// Latency and goodput of the workload `sessions` against the offered load, up to twice the capacity.
     Load,
     /// Many clients on one item, and transactions on four accounts.
@@ -121,6 +126,7 @@ fn validate(options: &Options) -> Result<()> {
                 | Subject::Redis
                 | Subject::Workloads
                 | Subject::Overload
+                | Subject::Isolation
                 | Subject::Contention
         )
     );
@@ -165,6 +171,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (_, Some(Subject::Redis)) => bench.arg("--redis"),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
+        (_, Some(Subject::Isolation)) => bench.arg("--isolation"),
         (_, Some(Subject::Contention)) => bench.arg("--contention"),
         (Some(_), _) => &mut bench,
         (None, Some(Subject::Latency)) => {
@@ -191,6 +198,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Insights)) => bench.arg("--insights"),
         (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
+        (None, Some(Subject::Undo)) => {
+            build_cli(options)?;
+            bench.args(["--undo", &options.items])
+        }
         (None, None) if options.scale => bench.args(["--scale", &options.items]),
         (None, None) if options.delete => bench.args(["--delete", &options.items]),
         (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
@@ -278,15 +289,14 @@ fn regions(options: &Options) -> Result<()> {
     )
 }
 
+fn build_cli(options: &Options) -> Result<()> {
+    let profile = options.profile();
+    run_command(&mut cargo(&["build", "--profile", profile, "--locked", "--package=stator"]))
+}
+
 /// Runs a script of `tests/tools` that measures `stator` with storage nodes.
 fn with_cli(script: &str, arguments: &[&str], options: &Options) -> Result<()> {
-    run_command(&mut cargo(&[
-        "build",
-        "--profile",
-        options.profile(),
-        "--locked",
-        "--package=stator",
-    ]))?;
+    build_cli(options)?;
     run_command(
         Command::new(python::environment(python::DEMO)?.join("python"))
             .arg("-u")

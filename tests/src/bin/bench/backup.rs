@@ -97,7 +97,7 @@ pub(crate) fn run(
 }
 
 /// Asks again and again, until the answer is as wanted.
-async fn until(
+pub(crate) async fn until(
     client: &Client,
     operation: &str,
     request: &Value,
@@ -243,7 +243,7 @@ fn checked(operation: &str, measured: Measured) -> Result<Measured> {
 }
 
 /// Makes it possible to restore the table to past seconds, and waits for the first copy.
-async fn recover(client: &Client) -> Result<()> {
+pub(crate) async fn recover(client: &Client) -> Result<()> {
     let recovery = json!({
         "TableName": TABLE,
         "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true},

@@ -4,8 +4,7 @@
 //! workload. A request waits for one second and has three attempts, so a write may take effect twice, and the oracles do not apply.
 
 use std::collections::VecDeque;
-use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -13,15 +12,16 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _, unix_millis};
 use stator_kit::rng::{OsRandom, RandomSource as _};
-use stator_tests::client::{Answer, get};
+use stator_tests::client::get;
 use stator_workloads::{Application, Failure, Outcome, Pending, Request, Settings, Workload};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::pool::{Pool, Requests};
+use crate::probe::Probe;
 use crate::processors::Processors;
 use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
-use crate::{Options, machine, median};
+use crate::{Options, machine};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 3;
@@ -97,7 +97,8 @@ async fn measure(
 ) -> Result<String> {
     nodes[0].client().call_until_ok("CreateTable", &table("quiet"), START_LIMIT).await?;
     let load = Load::create(nodes, workload, clients).await?;
-    let probe = Probe::start(nodes);
+    let read = json!({"TableName": "quiet", "Key": crate::key(0)});
+    let probe = Probe::start(nodes, "GetItem", read);
     let idle = Instant::now();
     sleep(seconds / 2).await;
     let alone = idle..Instant::now();
@@ -115,21 +116,18 @@ async fn measure(
     let recovery = lock(&load.last_failure).map_or(Duration::ZERO, |at| at - overload.end);
     let over = if recovery > seconds / 2 * 9 / 10 { "over " } else { "" };
     let reads = probe.stop()?;
-    let latency = |during: &Range<Instant>| {
-        median(reads.iter().filter(|(sent, _)| during.contains(sent)).map(|(_, took)| *took))
-    };
     Ok(format!(
         "{capacity:.0} | {:.1} | {refusals:.0} | {:.2} | {over}{:.1} | {:.1} | {}",
         attempts / capacity,
         answers / capacity,
         recovery.as_secs_f64(),
-        latency(&overload) / latency(&alone),
+        reads.median(&overload) / reads.median(&alone),
         leader_changes(nodes).await? - leaders,
     ))
 }
 
 /// Returns the sum over all nodes, each of which counts a change.
-async fn leader_changes(nodes: &[Endpoint]) -> Result<u64> {
+pub(crate) async fn leader_changes(nodes: &[Endpoint]) -> Result<u64> {
     let mut sum = 0;
     for node in nodes {
         let (_, page) = get(node.metrics.as_ref().context("a node without metrics")?).await?;
@@ -290,42 +288,5 @@ impl stator_workloads::Endpoint for Load {
 
     fn pause(&self) -> Pending<'_, ()> {
         Box::pin(sleep(BACKOFF))
-    }
-}
-
-/// Reads the quiet table a hundred times a second. It has its own thread, so that it does not wait for the other clients.
-struct Probe {
-    is_stopped: Arc<AtomicBool>,
-    thread: std::thread::JoinHandle<Result<Vec<(Instant, f64)>>>,
-}
-
-impl Probe {
-    fn start(nodes: &[Endpoint]) -> Self {
-        let (nodes, is_stopped) =
-            (Vec::from_iter(nodes.iter().map(Endpoint::client)), Arc::default());
-        let stop: Arc<AtomicBool> = Arc::clone(&is_stopped);
-        let read = move || async move {
-            let body = json!({"TableName": "quiet", "Key": crate::key(0)});
-            let mut reads = Vec::new();
-            for node in nodes.iter().cycle().take_while(|_| !stop.load(Relaxed)) {
-                let sent = Instant::now();
-                let is_answered = matches!(node.call("GetItem", &body).await, Answer::Ok(_));
-                let seconds =
-                    if is_answered { sent.elapsed().as_secs_f64() } else { f64::INFINITY };
-                reads.push((sent, seconds));
-                sleep(Duration::from_millis(10)).await;
-            }
-            reads
-        };
-        let thread = std::thread::spawn(|| {
-            Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(read()))
-        });
-        Self { is_stopped, thread }
-    }
-
-    /// Returns the time and the latency of each read, in seconds.
-    fn stop(self) -> Result<Vec<(Instant, f64)>> {
-        self.is_stopped.store(true, Relaxed);
-        self.thread.join().map_err(|_panic| anyhow::anyhow!("the reader has panicked"))?
     }
 }

@@ -30,10 +30,14 @@ impl Requests {
     }
 
     pub(crate) fn signed(&self, operation: &str, body: &str) -> Result<Bytes> {
+        let api = match operation {
+            "DescribeStream" | "GetRecords" | "GetShardIterator" => "DynamoDBStreams",
+            _ => "DynamoDB",
+        };
         let request = http::Request::post("/")
             .header("host", "stator")
             .header("content-type", "application/x-amz-json-1.0")
-            .header("x-amz-target", format!("DynamoDB_20120810.{operation}"));
+            .header("x-amz-target", format!("{api}_20120810.{operation}"));
         let (mut parts, ()) = request.body(())?.into_parts();
         self.0.sign(&mut parts, body.as_bytes(), SystemWallClock.now())?;
         Ok(serialised(&parts.headers, body))

@@ -65,6 +65,14 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let usual = median(in_flight.iter().copied().map(f64::from));
     println!("| GetItem a second of {CLIENTS} clients, with 2 ms for each disk read | {rate:.0} |");
     println!("| disk reads in flight: median and most | {usual}, {most} |");
+    for (kind, is_consistent) in [("eventually", false), ("strongly", true)] {
+        let one = batch_seconds(&client, 1, is_consistent).await?;
+        let hundred = batch_seconds(&client, 100, is_consistent).await?;
+        println!(
+            "| BatchGetItem of 100 keys to one key, {kind} consistent | {:.1} |",
+            hundred / one
+        );
+    }
     println!("| changes of leaders | {} |", leader_changes(&cluster).await? - elections);
     Ok(())
 }
@@ -164,6 +172,24 @@ async fn read_from_disk(client: &Client, duration: Duration) -> Result<f64> {
     };
     let reads: u32 = try_join_all((0..CLIENTS).map(reader)).await?.into_iter().sum();
     Ok(f64::from(reads) / duration.as_secs_f64())
+}
+
+/// Returns the median time of a BatchGetItem of so many random keys.
+async fn batch_seconds(client: &Client, keys: usize, is_consistent: bool) -> Result<f64> {
+    let mut random = StdRng::seed_from_u64(keys as u64 + u64::from(is_consistent) * 1_000);
+    let mut times = Vec::new();
+    for _ in 0..31 {
+        let numbers = rand::seq::index::sample(&mut random, LARGE_ITEMS, keys);
+        let keys = Vec::from_iter(numbers.iter().map(|number| key(&number.to_string(), 0)));
+        let asked =
+            json!({"Keys": keys, "ProjectionExpression": "pk", "ConsistentRead": is_consistent});
+        let began = Instant::now();
+        let request = json!({"RequestItems": {"large": asked}});
+        let answer = client.call_until_ok("BatchGetItem", &request, LIMIT).await?;
+        times.push(began.elapsed().as_secs_f64());
+        ensure!(answer["UnprocessedKeys"]["large"].is_null(), "some keys were not read");
+    }
+    Ok(median(times.into_iter()))
 }
 
 async fn leader_changes(cluster: &NodeProcesses) -> Result<u64> {

@@ -95,8 +95,18 @@ pub(crate) async fn load(
     items: u64,
     item: fn(u64) -> Value,
 ) -> Result<f64> {
+    endpoint.client().call_until_ok("CreateTable", &table(name), BATCH_LIMIT).await?;
+    put_all(endpoint, name, items, item).await
+}
+
+/// As [`load`], for a table that exists.
+pub(crate) async fn put_all(
+    endpoint: &Endpoint,
+    name: &str,
+    items: u64,
+    item: fn(u64) -> Value,
+) -> Result<f64> {
     let client = endpoint.client();
-    client.call_until_ok("CreateTable", &table(name), BATCH_LIMIT).await?;
     let started = Instant::now();
     let batches = (0..items.div_ceil(BATCH)).map(|batch| {
         let client = client.clone();
