@@ -516,10 +516,13 @@ spec:
                       description: What the pods of one service account may do with a table.
                       properties:
                         level:
-                          description: "`read`: items, indexes and the stream. `write`: also put, update and delete items."
+                          description: |-
+                            `read`: items, indexes and the stream. `write`: also put, update and delete items. `undo`: also read the earlier
+                            versions of items, for `stator history` and `stator undo`.
                           enum:
                           - read
                           - write
+                          - undo
                           type: string
                         serviceAccount:
                           description: A service account of this namespace.
