@@ -347,6 +347,16 @@ def test_a_damaged_page_stops_the_import_and_the_summary_counts_the_rest(node: s
     assert set(items_of(table)) == {"a", "b"}
 
 
+def test_a_page_that_panics_its_decoder_gets_only_our_message(node: str, tmp_path: Path) -> None:
+    table, file = Table(node), tmp_path / "a.parquet"
+    rows = pa.table({"pk": list("abc")})
+    pq.write_table(rows, file, compression="none", use_dictionary=False, write_statistics=False)
+    whole = file.read_bytes()
+    file.write_bytes(whole[:9] + b"\0" + whole[10:])
+    said = table.stator("import", table.name, file, "--dry-run", code=1).err
+    assert "cannot be decoded" in said and "panicked" not in said
+
+
 def test_nan_and_a_ttl_that_is_no_number_are_named_with_their_flags(node: str, tmp_path: Path) -> None:
     table, file = Table(node), tmp_path / "a.parquet"
     ttl = {"Enabled": True, "AttributeName": "ends"}

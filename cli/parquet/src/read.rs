@@ -7,6 +7,7 @@ mod hint;
 mod leaf;
 mod meaning;
 mod pages;
+mod panics;
 mod plan;
 mod shape;
 mod time;

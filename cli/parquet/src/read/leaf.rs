@@ -1,7 +1,6 @@
 //! The physical values of one leaf column, with the levels that place them in their rows.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
@@ -12,6 +11,7 @@ use parquet::file::reader::RowGroupReader;
 use parquet::schema::types::ColumnDescriptor;
 
 use super::pages::{FlatPages, Repetitions};
+use super::panics::catch_quietly;
 
 /// The entries that are decoded at once. A byte array may be long, so it is decoded alone.
 const BATCH_ENTRIES: usize = 64;
@@ -149,7 +149,7 @@ fn batch<T: DataType>(
     let mut values = Vec::new();
     let read = || reader.read_records(entries, Some(&mut definitions), None, &mut values);
     // The crate's decoders assert the lengths in a page. After an error nobody uses the reader again.
-    let read = catch_unwind(AssertUnwindSafe(read)).ok().context("a page cannot be decoded")?;
+    let read = catch_quietly(read).context("a page cannot be decoded")?;
     let (_, _, found) = read?;
     // A column that is required throughout stores no levels.
     definitions.resize(found, 0);
