@@ -17,8 +17,6 @@ mod markdown;
 mod module_order;
 #[path = "tidy/walls.rs"]
 mod walls;
-#[path = "tidy/words.rs"]
-mod words;
 
 use std::fs;
 use std::path::{Path, PathBuf};

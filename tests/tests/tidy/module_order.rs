@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
+use std::sync::LazyLock;
 
 /// The modules of the replication crate, from the bottom up. Each may use those before it.
 const REPLICATION: &str = "planted ticker work levels rpc ids entry metrics blocking runtime gate check_quorum state snapshot raft log \
@@ -9,20 +11,32 @@ const REPLICATION: &str = "planted ticker work levels rpc ids entry metrics bloc
 
 const CLI: &str = "cli/stator/src";
 
+/// The crates whose top-level modules still form cycles. The test fails for a listed crate without one, so the list only shrinks.
+const WITH_CYCLES: &str = "cli/gateway dax-proxy dax-proxy/cluster dax-proxy/upstream libs/exchange libs/iam libs/kit libs/model \
+    libs/object-store libs/policy operator storage-node/api storage-node/group storage-node/harness storage-node/keys \
+    storage-node/replication storage-node/rooms/archive storage-node/rooms/backups storage-node/rooms/global \
+    storage-node/rooms/indexes storage-node/rooms/items storage-node/rooms/tables storage-node/rpc storage-node/table \
+    tests/workloads tools/xtask";
+
 /// Returns each module in `folder` with each path of the crate that it names.
 fn uses(folder: &str) -> Vec<(String, String)> {
+    static SOURCES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| super::files(".rs"));
     let source = super::root().join(folder);
     let mut uses = Vec::new();
-    for file in super::files(".rs") {
+    for file in &*SOURCES {
         let Ok(path) = file.strip_prefix(&source) else { continue };
         let module = path.with_extension("").display().to_string().replace('/', "::");
-        if module == "lib" || module.contains("::tests") {
+        if ["lib", "main"].contains(&&*module) || module.split("::").any(is_for_tests) {
             continue;
         }
-        let named = names(&fs::read_to_string(&file).unwrap(), &module);
+        let named = names(&fs::read_to_string(file).unwrap(), &module);
         uses.extend(named.into_iter().map(|name| (module.clone(), name)));
     }
     uses
+}
+
+fn is_for_tests(module: &str) -> bool {
+    module.ends_with("tests") || module.ends_with("_test") || module == "testing"
 }
 
 /// Returns each use of a module that `rank` puts above its user, and the number of paths that were read.
@@ -32,14 +46,26 @@ fn upward_uses(folder: &str, rank: impl Fn(&str) -> usize) -> (Vec<String>, usiz
     (above.map(|(module, name)| format!("{module} uses {name}")).collect(), uses.len())
 }
 
-/// Returns which module at the top of the command-line client uses which other one. A module includes those inside it.
-fn cli_edges() -> BTreeSet<(String, String)> {
+/// Returns which top-level module in `folder` uses which other one. A module includes those inside it.
+fn edges(folder: &str) -> BTreeSet<(String, String)> {
     let top = |path: &str| path.split("::").next().unwrap_or(path).to_owned();
     let mut edges: BTreeSet<_> =
-        uses(CLI).iter().map(|(module, name)| (top(module), top(name))).collect();
+        uses(folder).iter().map(|(module, name)| (top(module), top(name))).collect();
     edges.retain(|(user, used)| user != used);
-    assert!(edges.len() > 100, "only {} uses: the sources are not read", edges.len());
     edges
+}
+
+/// Returns the edges that lie on a cycle, or between two cycles.
+fn cyclic(mut edges: BTreeSet<(String, String)>) -> BTreeSet<(String, String)> {
+    loop {
+        let before = edges.clone();
+        edges.retain(|(user, used)| {
+            before.iter().any(|(_, to)| to == user) && before.iter().any(|(from, _)| from == used)
+        });
+        if edges == before {
+            return edges;
+        }
+    }
 }
 
 #[test]
@@ -70,19 +96,20 @@ fn rows_know_no_message_and_neither_knows_the_catalog() {
 }
 
 #[test]
-fn the_cli_has_no_circle() {
-    let mut edges = cli_edges();
-    // A use is part of a circle only if another use leads to it, and another one leads on.
-    loop {
-        let before = edges.clone();
-        edges.retain(|(user, used)| {
-            before.iter().any(|(_, to)| to == user) && before.iter().any(|(from, _)| from == used)
-        });
-        if edges == before {
-            break;
+fn the_modules_of_a_crate_form_no_cycle() {
+    assert!(edges(CLI).len() > 100, "the sources are not read");
+    let mut problems = Vec::new();
+    for manifest in super::files("Cargo.toml") {
+        let folder = manifest.parent().unwrap().strip_prefix(super::root()).unwrap();
+        let folder = folder.display().to_string();
+        let cycles = cyclic(edges(&format!("{folder}/src")));
+        match (cycles.is_empty(), WITH_CYCLES.split_whitespace().any(|it| it == folder)) {
+            (false, false) => problems.push(format!("{folder} has cycles: {cycles:?}")),
+            (true, true) => problems.push(format!("{folder} has no cycle: take it off the list")),
+            _ => {}
         }
     }
-    assert!(edges.is_empty(), "these uses form circles: {edges:?}");
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 /// The head comment of a command's module begins with the command. What commands share has a module of its own.
@@ -92,7 +119,7 @@ fn only_run_uses_the_commands_of_the_cli() {
         let file = super::root().join(CLI).join(module).with_extension("rs");
         fs::read_to_string(file).unwrap().starts_with("//! `stator ")
     };
-    let (of_run, others): (Vec<_>, Vec<_>) = cli_edges()
+    let (of_run, others): (Vec<_>, Vec<_>) = edges(CLI)
         .into_iter()
         .filter(|(_, used)| is_command(used))
         .partition(|(user, _)| user == "run");

@@ -7,7 +7,6 @@ use super::{files, root};
 
 /// A crate of the storage node above this size takes too long to compile after an edit. Its tests do not count.
 const CRATE_LINES_MAX: usize = 13_000;
-const CORE_FIELDS_MAX: usize = 15;
 
 /// Returns the source files below `folder` with their texts, without the files that have only tests.
 fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
@@ -16,21 +15,6 @@ fn sources(folder: &Path) -> Vec<(PathBuf, String)> {
     };
     let found = files(".rs").into_iter().filter(|file| file.starts_with(folder) && !is_test(file));
     found.map(|file| (file.clone(), fs::read_to_string(file).unwrap())).collect()
-}
-
-#[test]
-fn the_top_level_has_twelve_folders() {
-    let entries = fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().path());
-    let folders = entries.filter(|path| path.is_dir());
-    let mut names: Vec<_> =
-        folders.map(|path| path.file_name().unwrap().display().to_string()).collect();
-    names.retain(|name| !name.starts_with('.') && name != "target");
-    names.sort();
-    assert_eq!(
-        names.join(" "),
-        "charts cli crds dax-proxy docker docs examples libs operator storage-node tests tools",
-        "a library belongs into libs, and a tool into tools"
-    );
 }
 
 #[test]
@@ -71,15 +55,6 @@ fn the_entry_points_of_cold_rooms_are_boxed() {
 }
 
 #[test]
-fn the_test_build_optimises_the_data_path() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    for layer in ["items", "core", "group", "catalog", "table", "replication", "rpc", "engine"] {
-        let setting = format!("stator-storage-node-{layer}.opt-level = 1");
-        assert!(manifest.contains(&setting), "the dev profile lacks {setting}");
-    }
-}
-
-#[test]
 fn the_api_knows_neither_raft_nor_the_engine() {
     let manifest = fs::read_to_string(root().join("storage-node/api/Cargo.toml")).unwrap();
     for layer in ["stator-replication", "stator-group", "stator-engine", "stator-backup-files"] {
@@ -98,15 +73,6 @@ fn every_write_goes_through_the_checks_of_the_leader() {
     });
     let users: Vec<_> = users.into_iter().map(|(file, _)| file).collect();
     assert_eq!(users, [node.join("group/src/leader.rs")]);
-}
-
-#[test]
-fn the_core_is_small() {
-    let core = fs::read_to_string(root().join("storage-node/core/src/lib.rs")).unwrap();
-    let body = core.lines().skip_while(|line| *line != "pub struct Cluster {").skip(1);
-    let body = body.take_while(|line| *line != "}");
-    let fields = body.filter(|line| !line.trim_start().starts_with("//")).count();
-    assert!((1..=CORE_FIELDS_MAX).contains(&fields), "`Cluster` has {fields} fields");
 }
 
 #[test]

@@ -175,8 +175,8 @@ mod tests {
         };
         check("", "sources::tests::a_name_selects", &["xtask --bin xtask: test_sources::"]);
         check("", "small_disk::a_full_disk", &["stator-storage-node --test it: small_disk::"]);
-        check("tests", "no_retired_identifier", &["stator-tests --test tidy: words::"]);
+        check("tests", "form_no_cycle", &["stator-tests --test tidy: module_order::"]);
         check("libs/kit/src/telemetry.rs", "", &["stator-kit --lib: telemetry::"]);
-        check("libs", "no_retired_identifier", &[]);
+        check("libs", "form_no_cycle", &[]);
     }
 }
