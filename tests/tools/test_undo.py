@@ -159,7 +159,8 @@ def test_a_lost_file_of_changes_is_refused_before_any_write(tmp_path: pathlib.Pa
             orders.set(number, "total", 0)
             # The preview waits until the archive has the change.
             orders.run("undo", f"--from={began}")
-            files.append({path for path in store.rglob("*.gz") if b"stator-changes" in gzip.decompress(path.read_bytes())})
+            texts = {path: gzip.decompress(path.read_bytes()) for path in store.rglob("*.gz")}
+            files.append({path for path, text in texts.items() if b"stator-changes" in text})
         for path in files[1] - files[0]:
             path.unlink()
         assert files[1] != files[0]
@@ -167,7 +168,7 @@ def test_a_lost_file_of_changes_is_refused_before_any_write(tmp_path: pathlib.Pa
         assert orders.items() == {number: order(number, total=0) for number in range(3)}
 
 
-def test_a_global_table_names_the_region_of_a_write_and_needs_a_flag(regions: list[Region], tmp_path: pathlib.Path) -> None:
+def test_a_global_table_shows_regions_and_needs_a_flag(regions: list[Region], tmp_path: pathlib.Path) -> None:
     berlin, paris = regions
     stator = regions_support.stator(berlin)
     berlin.put(TABLE, "a", "good")

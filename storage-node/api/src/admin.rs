@@ -61,8 +61,6 @@ pub struct Admin {
     restoring: restore::ClusterRestore,
 }
 
-const VERSIONS_ROUTE: &str = "/v1/tables/{name}/versions";
-
 /// Whether `path` is one of [`Admin::router_of_versions`].
 pub(super) fn is_path_of_versions(path: &str) -> bool {
     path.starts_with("/v1/tables/") && path.ends_with("/versions")
@@ -105,7 +103,7 @@ impl Admin {
             .route("/v1/tables/{name}/pack", PackTable, post(pack_table))
             .route("/v1/tables/{name}/hot-keys", OfTables, get(figures::hot_keys))
             .route("/v1/tables/{name}/advice", OfTables, get(figures::advice))
-            .route(VERSIONS_ROUTE, ReadHistory, get(versions::versions))
+            .route("/v1/tables/{name}/versions", ReadHistory, get(versions::versions))
             .route("/v1/tables/{name}/trim-stream", TrimStream, post(streams::trim))
             .route("/v1/tables/{name}/trim-stream/preview", TrimStream, post(streams::preview))
             .route("/v1/usage", OfTables, get(figures::usage))
@@ -145,8 +143,9 @@ impl Admin {
 
     /// Returns the one route that the API port serves too. The owners of a table need it, and may not reach the admin port.
     pub fn router_of_versions(self: Arc<Self>) -> Router {
+        use Permission::ReadHistory;
         Routes::new(self)
-            .route(VERSIONS_ROUTE, Permission::ReadHistory, get(versions::versions))
+            .route("/v1/tables/{name}/versions", ReadHistory, get(versions::versions))
             .finish()
     }
 

@@ -59,6 +59,8 @@ pub mod store_state;
 mod stranded;
 mod uploads;
 
+pub use self::quiet::give_way;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 

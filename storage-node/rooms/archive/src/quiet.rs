@@ -245,12 +245,12 @@ fn processor_time() -> Duration {
 }
 
 /// Gives this thread a low priority, until it ends. On Linux each thread has its own.
-fn give_way(nice: i32) {
+pub fn give_way(nice: i32) {
     if !cfg!(target_os = "linux") {
         return;
     }
     if let Err(problem) = rustix::process::nice(nice) {
-        tracing::debug!(%problem, "cannot lower the priority of a snapshot thread");
+        tracing::debug!(%problem, "cannot lower the priority of a thread");
     }
 }
 

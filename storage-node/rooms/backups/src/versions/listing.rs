@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_archive::give_way;
 use stator_backup_files::envelope::Opener;
 use stator_backup_files::merge::versions::{ItemVersion, Period, Position, Reader, list};
 use stator_backup_files::{FileEntry, FinishedFile};
@@ -24,6 +25,8 @@ use crate::source::{Source, last_of};
 const VERSIONS_AHEAD: usize = 64;
 /// How long a listing waits until the archive has the last changes of its period.
 const ARCHIVED_WITHIN: Duration = Duration::from_secs(20);
+/// The nice(2) value of the thread that merges. Requests preempt it, and on a saturated node it gets a tenth of a processor.
+const NICE: i32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a listing lists.
@@ -130,8 +133,15 @@ impl Backups {
         let mut channels = Channels { wanted, files, events: events.clone() };
         let scratch = self.new_scratch();
         let merging = self.cluster.tasks.spawn_blocking("merge versions", move || {
-            let mut partitions = partitions.iter();
-            partitions.try_for_each(|files| list(&period, files, scratch.clone(), &mut channels))
+            let merge = || {
+                give_way(NICE);
+                let mut partitions = partitions.iter();
+                partitions
+                    .try_for_each(|files| list(&period, files, scratch.clone(), &mut channels))
+            };
+            // A thread cannot get its priority back, so this is none of the runtime's.
+            let merged = std::thread::scope(|scope| scope.spawn(merge).join());
+            merged.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
         let mut opener = Opener::new(&store);
         while let Some(entry) = entries.recv().await {
