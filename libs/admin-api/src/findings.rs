@@ -4,6 +4,7 @@ mod action;
 mod backups;
 mod disks;
 mod groups;
+mod limits;
 mod requests;
 mod world;
 
@@ -114,6 +115,8 @@ pub fn diagnose(cluster: &ClusterStatus, commands: &Commands) -> Vec<Finding> {
     found.extend(cluster.encryption.iter().flat_map(|status| status.findings(commands)));
     // Last of their severity, because any other finding may be their cause.
     found.extend(requests::of_requests(cluster));
+    found.extend(limits::of_index_lags(cluster));
+    found.extend(limits::of_throttling(cluster, commands));
     found.sort_by_key(|finding| finding.severity);
     found
 }

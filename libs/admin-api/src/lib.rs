@@ -50,7 +50,7 @@ pub use replication::{
     GlobalTableStatus, LinkCause, LinkState, LocalReplicaState, Peer, REPLICATION_PORT,
     RejoinPreview, RejoinPreviewRequest, ReplicaLinkStatus, ReplicationChange, ReplicationStatus,
 };
-pub use requests::{Stage, TroubledRequests};
+pub use requests::{IndexLag, Limit, Stage, ThrottledRequests, TroubledRequests};
 pub use restore::{
     RecoverableBackup, RecoverableResponse, RecoverableTable, RestoreClusterRequest,
     RestoreClusterResponse, RestoreSource, RestoreTableRequest, RestoreTableResponse,
@@ -235,6 +235,12 @@ pub struct NodeStatus {
     /// The tables whose requests to this node keep going badly: the five worst.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub troubled_requests: Vec<TroubledRequests>,
+    /// The limits of tables and indexes at which this node keeps refusing requests: the five with the most refusals.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub throttled_requests: Vec<ThrottledRequests>,
+    /// The tables whose global indexes lag: the five worst.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub index_lags: Vec<IndexLag>,
 }
 
 fn is_zero(number: &u64) -> bool {

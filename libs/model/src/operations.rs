@@ -144,10 +144,9 @@ pub use stages::Authorized;
 pub use statements::StatementRequest;
 pub use stream_label::stream_label;
 pub use streams::{
-    DescribeStreamRequest, DescribeStreamResponse, GetRecordsRequest, GetRecordsResponse,
-    GetShardIteratorRequest, GetShardIteratorResponse, ListStreamsRequest, ListStreamsResponse,
-    Record, RecordEvent, SequenceNumberRange, Shard, ShardIteratorStart, StreamArn, StreamStatus,
-    StreamSummary,
+    DescribeStreamRequest, DescribeStreamResponse, GetRecordsRequest, GetShardIteratorRequest,
+    GetShardIteratorResponse, ListStreamsRequest, ListStreamsResponse, Record, RecordEvent,
+    SequenceNumberRange, Shard, ShardIteratorStart, StreamArn, StreamStatus, StreamSummary,
 };
 pub use tag_rules::merge_tags;
 pub use tags::{

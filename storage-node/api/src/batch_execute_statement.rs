@@ -10,6 +10,7 @@ use stator_catalog::Table;
 use stator_model::capacity::write_units;
 use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::json::{Object, write_item, write_list};
+use stator_model::key::PrimaryKey;
 use stator_model::operations::{
     Authorized, BatchExecuteStatementRequest, Operation, ReturnConsumedCapacity,
     ReturnValuesOnConditionCheckFailure, StatementRequest, batch_statement_error_code,
@@ -105,7 +106,18 @@ async fn run_all(
     for target in prepared.iter_mut().filter_map(|one| one.target.as_mut().ok()) {
         target.call.deadline = deadline;
     }
+    let items = Vec::from_iter(named_items(prepared));
+    let usage = if reads > 0 { Usage::Read } else { Usage::Write };
+    call.database.items.prefetch(items.iter().map(|(table, key)| (*table, key)), usage);
     Ok(join_all(prepared.iter().map(run_one)).await)
+}
+
+/// Returns the item of each statement that names one.
+fn named_items<'p>(prepared: &'p [Prepared<'_>]) -> impl Iterator<Item = (&'p Table, PrimaryKey)> {
+    prepared.iter().filter_map(|one| {
+        let Target { statement, table, .. } = one.target.as_ref().ok()?;
+        Some((&**table, statement.target(&table.key_schema)?))
+    })
 }
 
 /// Parses one statement of the batch. It refuses `EXISTS`, which needs a transaction.
@@ -144,12 +156,8 @@ fn check_kinds(statements: &[Result<Statement, ApiError>]) -> Result<(), ApiErro
 /// Refuses the batch if two statements name the same item.
 fn check_distinct(prepared: &[Prepared<'_>]) -> Result<(), ApiError> {
     let mut named = NamedItems::default();
-    for Target { statement, table, .. } in
-        prepared.iter().filter_map(|one| one.target.as_ref().ok())
-    {
-        if let Some(key) = statement.target(&table.key_schema)
-            && !named.add(table, &key)
-        {
+    for (table, key) in named_items(prepared) {
+        if !named.add(table, &key) {
             return Err(duplicate_keys());
         }
     }

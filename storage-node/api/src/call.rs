@@ -2,6 +2,7 @@
 //!
 //! A handler receives a [`Gate`], which hides the cluster. Only a successful permission check yields the [`Call`], which has it.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode, Usage};
 use stator_model::operations::Authorized;
 use stator_scaling::Account;
-use stator_throughput::admission::Origin;
+use stator_throughput::admission::{ANY_TABLE, Kind, Origin};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -132,6 +133,11 @@ impl<'a> Gate<'a> {
 
     pub(super) fn into_checks(self) -> Checks {
         self.checks.into_inner()
+    }
+
+    /// Runs the handler of an operation of [`Class::Control`](crate::admission::Class::Control) in the turns of that class.
+    pub(super) async fn pace_control<F: Future>(&self, handler: Pin<&mut F>) -> F::Output {
+        self.call.database.throughput.admission.pace(ANY_TABLE, Kind::Control, handler).await
     }
 
     pub(super) fn note_wait(&self, waited: Duration) {

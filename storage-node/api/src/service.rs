@@ -37,6 +37,7 @@ use stator_model::operations::Operation;
 use tokio::time::Instant;
 
 use self::audit::Trail;
+use super::admission::{Class, class_of};
 use super::call::{Gate, SdkAttempt};
 use super::guard::Guard;
 use super::lag::CatalogLag;
@@ -379,10 +380,14 @@ fn is_from_browser(parts: &Parts) -> bool {
 
 /// Runs the handler of `operation`, and returns the response body.
 async fn dispatch(operation: Operation, gate: &Gate<'_>, port: &Port) -> Result<Bytes, ApiError> {
-    match operation {
-        Operation::GetItem => super::get_item::run(gate).await,
-        // Boxed, so that a read does not allocate and copy the largest future of all operations.
-        _ => Box::pin(dispatch_any(operation, gate, port)).await,
+    if operation == Operation::GetItem {
+        return super::get_item::run(gate).await;
+    }
+    // Boxed, so that a read does not allocate and copy the largest future of all operations.
+    let mut handler = Box::pin(dispatch_any(operation, gate, port));
+    match class_of(operation) {
+        Class::Data => handler.await,
+        Class::Control => gate.pace_control(handler.as_mut()).await,
     }
 }
 

@@ -17,8 +17,9 @@ pub mod reach;
 pub mod reports;
 pub mod room;
 pub mod routing;
-pub mod stage;
 mod strangers;
+
+pub use stator_group::request_stage as stage;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use stator_catalog::message::archive::{ArchiveAnswer, ArchiveRequest};
 use stator_catalog::message::figures::{FiguresAnswer, FiguresRequest};
 use stator_catalog::message::finality::decode_request;
-use stator_catalog::message::{DataAnswer, DataRequest, Refusal, Route, encode};
+use stator_catalog::message::{DataAnswer, DataRequest, Refusal, encode};
 use stator_core::routing::deadline_in;
 use stator_encryption::sweep::Sweep;
 use stator_kit::task::boxed;
 use stator_replication::rpc::RpcError;
-use stator_throughput::admission::Kind;
+use stator_table::keys::{StorageId, storage_id_of};
+use stator_throughput::admission::{ANY_TABLE, Kind};
 
 use super::Database;
 
@@ -29,7 +30,7 @@ impl Database {
         if stamp.is_some_and(|stamp| !stamps.admit(stamp)) {
             return Ok(encode(&DataAnswer::StampRefused(stamps.reading())));
         }
-        let lane = lane_of(&request);
+        let class = class_of(&request);
         let work = pin!(async {
             match request {
                 // The most frequent message does without the large future of all others.
@@ -39,11 +40,9 @@ impl Database {
                 other => Box::pin(self.dispatch(other)).await,
             }
         });
-        let answer = match lane {
-            Some((route, kind)) => {
-                self.throughput.admission.pace(route.storage_id, kind, work).await
-            }
-            None => work.await,
+        let answer = match class {
+            Class::Client(table, kind) => self.throughput.admission.pace(table, kind, work).await,
+            Class::Job | Class::Control => work.await,
         };
         let answer = answer.unwrap_or_else(DataAnswer::Refused);
         Ok(encode(&if stamp.is_some() { answer } else { answer.unstamped() }))
@@ -229,12 +228,68 @@ impl Database {
     }
 }
 
-/// Returns the table and the kind of a client's request that another node has passed on, if it can take much processor time.
-fn lane_of(request: &DataRequest) -> Option<(Route, Kind)> {
+/// How a message shares the processors (ADR 0103).
+enum Class {
+    /// A client's request that another node has admitted. It takes turns with the other requests of its table and kind.
+    Client(StorageId, Kind),
+    /// A batch of background work. Its sender has few in flight, and its bytes wait for their turn at the log.
+    Job,
+    /// It is small, or other requests wait for it. It never waits for a turn.
+    Control,
+}
+
+/// It has no catch-all arm, so that a new message must choose its class.
+fn class_of(request: &DataRequest) -> Class {
     match request {
-        DataRequest::Write(ask) => Some((ask.route, Kind::Write)),
-        DataRequest::Writes(asks) => Some((asks.first()?.route, Kind::Write)),
-        DataRequest::Page(ask) => Some((ask.route, Kind::Query)),
-        _ => None,
+        DataRequest::Write(ask) => Class::Client(ask.route.storage_id, Kind::Write),
+        DataRequest::Writes(asks) => {
+            Class::Client(asks.first().map_or(ANY_TABLE, |ask| ask.route.storage_id), Kind::Write)
+        }
+        DataRequest::Read(ask) => {
+            let table = ask.keys.first().and_then(|(_, key)| storage_id_of(key));
+            Class::Client(table.unwrap_or(ANY_TABLE), Kind::Read)
+        }
+        DataRequest::Page(ask) => Class::Client(ask.route.storage_id, Kind::Query),
+        DataRequest::Stream(_) => Class::Client(ANY_TABLE, Kind::Stream),
+        DataRequest::Transaction(_) => Class::Client(ANY_TABLE, Kind::TransactWrite),
+        // A search runs on other threads, where the room `vectors` lets the tables take turns.
+        DataRequest::Search(_)
+        | DataRequest::Deliver(_)
+        | DataRequest::Backfill(_)
+        | DataRequest::Load(_)
+        | DataRequest::LoadPart(_)
+        | DataRequest::Count(_)
+        | DataRequest::Compare(_)
+        | DataRequest::Purge { .. }
+        | DataRequest::Reshape(_)
+        | DataRequest::Sweep(_)
+        | DataRequest::Compress(_)
+        | DataRequest::Scrub(_)
+        | DataRequest::Store(_)
+        | DataRequest::Archive(_)
+        | DataRequest::Carry(_)
+        | DataRequest::Global(_)
+        | DataRequest::RegionCall(_) => Class::Job,
+        DataRequest::Control(_)
+        | DataRequest::Finalize(_)
+        | DataRequest::Stamped(_)
+        | DataRequest::Barrier { .. }
+        | DataRequest::NodeInfo
+        | DataRequest::Metrics
+        | DataRequest::DrainLeaders
+        | DataRequest::PauseWrites { .. }
+        | DataRequest::YieldLeader { .. }
+        | DataRequest::Retire { .. }
+        | DataRequest::SetReaders(_)
+        | DataRequest::StreamReaders(_)
+        | DataRequest::Throughput(_)
+        | DataRequest::DemandFormats { .. }
+        | DataRequest::TableSizes
+        | DataRequest::Consumption
+        | DataRequest::Members { .. }
+        | DataRequest::GroupSizes(_)
+        | DataRequest::DataKey(_)
+        | DataRequest::Figures(_)
+        | DataRequest::ScalingUpdate(_) => Class::Control,
     }
 }

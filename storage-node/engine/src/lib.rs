@@ -20,6 +20,7 @@ mod lsm;
 mod memory;
 mod shrink;
 mod tree;
+mod waits;
 mod watch;
 
 use std::ops::Bound;
@@ -34,6 +35,7 @@ pub use self::files::{EngineFile, FileState};
 pub use self::fjall::FjallEngine;
 pub use self::memory::MemoryEngine;
 pub use self::shrink::shrink_removed;
+pub use self::waits::{get_items, prefetch_items};
 pub use self::watch::{Watch, Watches};
 
 /// The settings of an engine on disk: its memory limits, and the budget for its background work.

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 
 use super::LocalGroup;
 use super::changes::{Changes, Opened};
+use super::log_queue::Payer;
 use super::outcome::Outcome;
 use super::partition::ItemRows;
 use super::space::SpaceGrant;
@@ -240,15 +241,35 @@ impl Leader {
         let opened = std::mem::take(&mut entry.changes.opened);
         let growths = std::mem::take(&mut entry.changes.growths);
         let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
-        // In this order a migration and the item collections know the outcome before the latches are free.
-        let held = (self.local.watch.noting(&entry.changes.writes), in_flight, held);
+        let noting = self.local.watch.noting(&entry.changes.writes);
         let command = self.command(entry, answer.0.remember());
+        let proposed = self.local.log_queue.proposing([command.size_bytes()]);
+        // In this order a migration and the item collections know the outcome before the latches are free.
+        let held = (noting, in_flight, held, proposed);
         let applied = self.local.replica.handle.propose_holding(command, deadline, held).await?;
         if let Some(first) = applied.repeated {
             return T::recall(&first);
         }
         self.note_opened(opened);
         Ok(answer.0)
+    }
+
+    /// As [`Leader::log`] without an answer, after a wait for the turn of `payer`.
+    ///
+    /// It waits with `held`, so it is for work that has few entries in flight. Clients wait before they take a latch:
+    /// [`LocalGroup::in_turn`].
+    ///
+    /// # Errors
+    /// As [`Leader::log`].
+    pub async fn log_in_turn(
+        &self,
+        payer: Payer,
+        entry: Entry,
+        held: impl Send + 'static,
+        deadline: Instant,
+    ) -> Result<(), Refusal> {
+        let mut write = Box::pin(self.log(entry, Unconfirmed(()), held, deadline));
+        self.local.in_turn(payer, deadline, write.as_mut()).await
     }
 
     /// Logs [maintenance](Entry::maintenance) that nobody waits to be answered for.
@@ -284,8 +305,9 @@ impl Leader {
             commands.push(self.command(entry, outcome));
         }
         let in_flight = self.local.collections.logging(&self.local.engine, self.term(), growths);
+        let proposed = self.local.log_queue.proposing(commands.iter().map(LogCommand::size_bytes));
         // In the same order as in `log`.
-        let held = Box::new((notings, in_flight, held));
+        let held = Box::new((notings, in_flight, held, proposed));
         let applied = self.local.replica.handle.propose_together(commands, deadline, held);
         let leader = self.clone();
         Box::pin(async move {

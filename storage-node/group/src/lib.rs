@@ -7,7 +7,8 @@
 //!   that this node leads, by [`replica`]. The requests that are `waiting` for one item share a [`leader::round`].
 //! - [`requests`]: what makes a request take effect at most once, and an answer final.
 //! - [`partition`] and [`changes`]: what may be written, once the leader has checked the partition.
-//!   A new write also needs a grant of disk [`space`].
+//!   A new write also needs a grant of disk [`space`], and a turn in the [`log_queue`].
+//!   [`request_stage`] notes what a client's request waits for.
 //! - [`guard`], [`locks`], [`latch`], [`backlog`]: what the leader holds in memory about partitions, transactions,
 //!   writes in flight and index entries that wait.
 //! - [`collections`], [`tally`]: the sizes of item collections and of partitions.
@@ -28,11 +29,13 @@ pub mod guard;
 pub mod latch;
 pub mod leader;
 pub mod locks;
+pub mod log_queue;
 pub mod migration;
 pub mod outcome;
 pub mod partition;
 mod purge;
 pub mod replica;
+pub mod request_stage;
 pub mod requests;
 pub mod space;
 pub mod stage;
@@ -61,6 +64,7 @@ use self::guard::GroupGuard;
 use self::latch::{Latch, Latches};
 use self::leader::member::Member;
 use self::locks::GroupLocks;
+use self::log_queue::LogQueue;
 use self::migration::{Migration, Watch};
 use self::purge::Purges;
 use self::replica::Replica;
@@ -80,6 +84,7 @@ pub struct LocalGroup {
     /// their latches, and those of other groups must not wait for them.
     pub latches: Latches,
     waiting: Waiting<Member>,
+    log_queue: Arc<LogQueue>,
     /// Which partitions the group holds, as its leader has cached them.
     pub guard: GroupGuard,
     locks: Arc<GroupLocks>,
@@ -116,6 +121,7 @@ impl LocalGroup {
             region,
             latches: Latches::default(),
             waiting: Waiting::default(),
+            log_queue: Arc::default(),
             guard: GroupGuard::default(),
             locks: Arc::default(),
             backlog: Backlog::default(),

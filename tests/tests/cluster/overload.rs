@@ -15,6 +15,8 @@ use super::{START_LIMIT, alone, create_table};
 /// Each reads all items, so together they ask for many seconds of work.
 const CLIENTS: usize = 500;
 const ITEMS: usize = 3_000;
+/// The answers from which a rate is computed.
+const ANSWERS: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -47,9 +49,30 @@ async fn scan_for_ever(client: &Client, counts: &Counts) {
     }
 }
 
-/// Waits until the status reports the overload. Then checks that most admitted requests are answered, and all of another table.
-async fn observe(cluster: &NodeProcesses, counts: &Counts) {
-    let (client, admin) = (cluster.client(0), cluster.admin(0));
+/// Returns the processor time that the node has used, in clock ticks.
+fn ticks(cluster: &NodeProcesses) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", cluster.pid(0).unwrap())).unwrap();
+    let fields = stat.rsplit_once(") ").unwrap().1.split(' ');
+    fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
+}
+
+/// Waits for [`ANSWERS`] more answers, and returns how many that are for each tick of the node's processor time.
+/// The node's one worker is always busy meanwhile, so this is its rate, whatever else the machine does.
+async fn rate(cluster: &NodeProcesses, counts: &Counts) -> f64 {
+    let answered = counts.answered.load(Relaxed);
+    let before = ticks(cluster);
+    while counts.answered.load(Relaxed) < answered + ANSWERS {
+        let put = json!({"TableName": "quiet", "Item": {"pk": {"S": format!("{counts:?}")}}});
+        let answer = cluster.client(0).call("PutItem", &put).await;
+        assert!(matches!(answer, Answer::Ok(_)), "{answer:?}");
+        sleep(TIMEOUT / 20).await;
+    }
+    (counts.answered.load(Relaxed) - answered) as f64 / (ticks(cluster) - before) as f64
+}
+
+/// Waits until the status reports the overload, and then returns the rate.
+async fn rate_in_overload(cluster: &NodeProcesses, counts: &Counts) -> f64 {
+    let admin = cluster.admin(0);
     loop {
         let status = admin.admin(Method::GET, "/v1/cluster").await.unwrap_or_default();
         let findings = status["findings"].to_string();
@@ -60,13 +83,7 @@ async fn observe(cluster: &NodeProcesses, counts: &Counts) {
     }
     // Requests that arrived before the limit worked may be lost (ADR 0066), and the status can report before their timeout.
     sleep(TIMEOUT).await;
-    let (answered, lost) = (counts.answered.load(Relaxed), counts.lost.load(Relaxed));
-    while counts.answered.load(Relaxed) < answered + 50 {
-        let put = json!({"TableName": "quiet", "Item": {"pk": {"S": format!("{counts:?}")}}});
-        let answer = client.call("PutItem", &put).await;
-        assert!(matches!(answer, Answer::Ok(_)), "{answer:?}");
-    }
-    assert!(counts.lost.load(Relaxed) - lost < 50, "{counts:?}, of which {lost} were lost before");
+    rate(cluster, counts).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,12 +105,18 @@ async fn goodput_survives_an_overload_and_returns() {
         client.call_until_ok("BatchWriteItem", &batch, START_LIMIT).await.unwrap();
     }
 
-    tokio::select! {
+    let capacity = tokio::select! {
+        _ = join_all((0..4).map(|_| scan_for_ever(&client, &counts))) => unreachable!(),
+        capacity = rate(&cluster, &counts) => capacity,
+    };
+    let goodput = tokio::select! {
         _ = join_all((0..CLIENTS).map(|_| scan_for_ever(&client, &counts))) => unreachable!(),
-        observed = timeout(START_LIMIT, observe(&cluster, &counts)) => {
-            assert!(observed.is_ok(), "{counts:?}");
-        }
-    }
+        goodput = timeout(START_LIMIT, rate_in_overload(&cluster, &counts)) => goodput,
+    };
+    assert!(
+        goodput.as_ref().is_ok_and(|it| *it >= 0.7 * capacity),
+        "{goodput:?} of {capacity}: {counts:?}"
+    );
 
     client.call_until_ok("Scan", &scan(), START_LIMIT).await.unwrap();
     for _ in 0..10 {

@@ -97,6 +97,16 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
             "run fewer transactions on the same items at once, or spread them over more items",
             reduce,
         ),
+        Stage::Log => (
+            "behind the table's other writes, in the queue of the log",
+            "write fewer bytes at once, or give the nodes faster disks or more processors. Other tables pass this queue",
+            reduce,
+        ),
+        Stage::StreamReaders => (
+            "behind other readers of the table's stream",
+            "run fewer readers of the stream at once, or give the nodes more processors",
+            reduce,
+        ),
         Stage::Replica => {
             let remedy = format!(
                 "check the disk and the CPU limit of {node}, and its network. Transactions on the same few items also wait for each other's locks"

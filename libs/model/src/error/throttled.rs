@@ -36,6 +36,18 @@ pub enum ThroughputLimit {
 }
 
 impl ThroughputLimit {
+    /// Returns the limit that a throttling error names.
+    pub fn of(error: &ApiError) -> Option<Self> {
+        let reason = &error.throttling_reasons.first()?.reason;
+        let all = [
+            Self::ProvisionedThroughput,
+            Self::AccountLimit,
+            Self::KeyRangeThroughput,
+            Self::MaxOnDemandThroughput,
+        ];
+        all.into_iter().find(|limit| reason.ends_with(limit.as_str()))
+    }
+
     fn as_str(self) -> &'static str {
         match self {
             ThroughputLimit::ProvisionedThroughput => "ProvisionedThroughputExceeded",

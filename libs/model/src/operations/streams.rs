@@ -13,7 +13,7 @@ pub use arn::StreamArn;
 pub use describe_stream::{
     DescribeStreamRequest, DescribeStreamResponse, SequenceNumberRange, Shard, StreamStatus,
 };
-pub use get_records::{GetRecordsRequest, GetRecordsResponse, Record, RecordEvent};
+pub use get_records::{GetRecordsRequest, Record, RecordEvent};
 pub use get_shard_iterator::{
     GetShardIteratorRequest, GetShardIteratorResponse, ShardIteratorStart,
 };

@@ -2,6 +2,7 @@
 
 mod applications;
 mod crowds;
+mod isolation;
 mod lag;
 mod tight_disk;
 

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use crate::waits::{before_disk_read, off_runtime};
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::{Block, BlockHandle};
 use lsm_tree::{Cache, CompressionType, DescriptorTable, GlobalTableId, Table, TreeId};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Which cache a read uses.
 #[derive(Clone, Copy)]
@@ -88,6 +88,7 @@ impl Blocks {
         if may_be_cached.is_some_and(|file| read_page_cache(file, &mut bytes, offset)) {
             return Ok(bytes);
         }
+        before_disk_read();
         off_runtime(|| {
             #[cfg(test)]
             self.caches.slow_disk.get().inspect(|wait| wait());
@@ -115,11 +116,4 @@ fn read_page_cache(file: &File, bytes: &mut [u8], offset: u64) -> bool {
 #[cfg(not(target_os = "linux"))]
 fn read_page_cache(_: &File, _: &mut [u8], _: u64) -> bool {
     false
-}
-
-/// Runs slow `work` on this thread. If that is a worker of the runtime, another thread takes over its tasks meanwhile.
-pub(super) fn off_runtime<T>(work: impl FnOnce() -> T) -> T {
-    let has_workers =
-        Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if has_workers { tokio::task::block_in_place(work) } else { work() }
 }

@@ -507,6 +507,27 @@ fn a_held_range_keeps_only_the_files_that_overlap_it() {
     assert_eq!(files(), 1);
 }
 
+/// Each read waits for the others, so they end only if they are in flight together.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_keys_of_a_batch_wait_for_the_disk_side_by_side() {
+    const KEYS: u64 = 20;
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    fill(&engine, 1, 100 * KEYS);
+    engine.persist().unwrap();
+    let waiting = std::sync::atomic::AtomicU64::new(0);
+    let wait_for_all = move || {
+        waiting.fetch_add(1, Relaxed);
+        wait_until("all reads in flight", || waiting.load(Relaxed) >= KEYS);
+    };
+    assert!(engine.trees.caches.slow_disk.set(Box::new(wait_for_all)).is_ok());
+    let keys = Vec::from_iter((0..=KEYS).map(|number| bytes::Bytes::from(key(1, 100 * number))));
+    let values = crate::get_items(&engine.snapshot().into(), keys.clone()).unwrap();
+    let one_by_one = keys.iter().map(|key| engine.get(Keyspace::Items, key).unwrap());
+    assert_eq!(values, Vec::from_iter(one_by_one));
+    assert_eq!(values.iter().flatten().count() as u64, KEYS);
+}
+
 /// Each read waits for all the others, so they end only if the one worker has started them all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn reads_from_the_disk_leave_the_worker_to_other_tasks() {

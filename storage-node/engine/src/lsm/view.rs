@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::blocks::{Heat, off_runtime};
+use super::blocks::Heat;
 use super::memtable::{Memtable, NEWEST};
 use super::tables::Tables;
 use super::walk::Walk;
 use crate::each::Each;
+use crate::waits::off_runtime;
 use crate::{
     Direction, EngineError, EngineSnapshot, IsCold, KeyBounds, Keyspace, ScanIterator, Steps,
     is_empty_range,

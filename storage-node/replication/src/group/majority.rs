@@ -12,7 +12,8 @@ use crate::peers::timeouts::slow_disk_time;
 
 impl GroupHandle {
     /// Returns the round trip within which a majority of the voters answers this node.
-    pub(crate) fn round_trip(&self) -> Duration {
+    #[must_use]
+    pub fn round_trip(&self) -> Duration {
         let members = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
         let peers = members.voter_ids().map(crate::NodeId).filter(|id| *id != self.inner.node);
         self.inner.links.round_trip_of_majority(peers)

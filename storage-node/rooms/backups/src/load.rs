@@ -18,7 +18,8 @@ use stator_catalog::rows::{ContentsRow, LoadId, PartitionRow, TableStatusRow};
 use stator_core::disks::SpaceRefusal;
 use stator_core::routing::{REQUEST_TIMEOUT, RouteError};
 use stator_group::changes::Changes;
-use stator_group::leader::{Entry, Unconfirmed};
+use stator_group::leader::Entry;
+use stator_group::log_queue::Payer;
 use stator_group::partition::{DecidedChange, LedPartition};
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
@@ -319,7 +320,7 @@ impl Backups {
             granted => granted?,
         };
         let entry = Entry::new_write(grant, &partition, changes);
-        leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;
+        leader.log_in_turn(Payer::Background, entry, latch, deadline).await?;
         Ok(LoadAnswer { taken: true, waiting })
     }
 

@@ -21,7 +21,8 @@ use stator_core::routing::{REQUEST_TIMEOUT, deadline_in};
 use stator_engine::{Direction, Keyspace};
 use stator_group::LocalGroup;
 use stator_group::changes::Changes;
-use stator_group::leader::{Entry, Unconfirmed};
+use stator_group::leader::Entry;
+use stator_group::log_queue::Payer;
 use stator_group::partition::LedPartition;
 use stator_group::space::Footprint;
 use stator_kit::task::boxed;
@@ -206,7 +207,7 @@ impl Encryption {
         let footprint = Footprint { adds_data: true, ..changes.footprint() };
         let grant = cluster.grant_space(&table, &partition, footprint)?;
         let entry = Entry::new_write(grant, &partition, changes);
-        leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
+        leader.log_in_turn(Payer::Background, entry, latches, deadline).await?;
         if sweep == Sweep::Encrypt {
             self.metrics.swept.inc_by(keys.len() as u64);
         }

@@ -9,6 +9,7 @@ mod schedule;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use stator_core::room::Room;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_engine::{Direction, EngineSnapshot, Keyspace, Step, Watch};
 use stator_group::leader::Unconfirmed;
+use stator_group::log_queue::Payer;
 use stator_items::Items;
 use stator_items::decide::{Allowed, Asker, Verdict, decide};
 use stator_replication::{Epoch, PartitionId};
@@ -284,7 +286,8 @@ impl Expiry {
         };
         // This request is never retried, but every item change logs an outcome for deduplication.
         let outcome = WriteOutcome { attributes: None, units: 0.0, index_units: Vec::new() };
-        leader.log(entry, Unconfirmed::new(outcome), latch, deadline).await?;
+        let write = pin!(leader.log(entry, Unconfirmed::new(outcome), latch, deadline));
+        local.in_turn(Payer::Background, deadline, write).await?;
         self.cluster.metrics.expired(&table.row.name);
         Ok(true)
     }

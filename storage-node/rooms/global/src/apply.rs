@@ -17,7 +17,8 @@ use stator_formats::FormatLevel;
 use stator_group::changes::Changes;
 use stator_group::faults;
 use stator_group::faults::Fault;
-use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_group::leader::{Entry, Leader};
+use stator_group::log_queue::Payer;
 use stator_group::partition::{DecidedChange, LedPartition};
 use stator_model::capacity::write_units;
 use stator_model::error::ApiError;
@@ -211,7 +212,9 @@ impl GlobalTables {
             replacements.iter().for_each(|replacement| self.count(&led, replacement));
             let entry = Entry::new_write(grant, led.place(), changes);
             let entry = Entry { cause: Cause::Replication, ..entry };
-            leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
+            leader
+                .log_in_turn(Payer::Acknowledged(table.storage_id()), entry, latches, deadline)
+                .await?;
         }
         Ok(deferred)
     }

@@ -18,7 +18,8 @@ use stator_core::routing::deadline_in;
 use stator_engine::{Direction, Keyspace};
 use stator_group::changes::Changes;
 use stator_group::latch::{Latch, latch_of};
-use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_group::leader::{Entry, Leader};
+use stator_group::log_queue::Payer;
 use stator_group::state::backfill_key;
 use stator_kit::task::boxed;
 use stator_replication::{EngineWrite, Epoch};
@@ -202,7 +203,7 @@ impl Step<'_> {
             return Ok(NOTHING_YET);
         };
         let entry = Entry::new_write(grant, self.partition, changes);
-        self.leader.log(entry, Unconfirmed::new(()), latches, deadline).await?;
+        self.leader.log_in_turn(Payer::Background, entry, latches, deadline).await?;
         Ok(BackfillProgress { done: false, items: u32::try_from(keys.len()).unwrap_or(u32::MAX) })
     }
 

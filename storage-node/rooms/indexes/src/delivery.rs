@@ -13,7 +13,8 @@ use stator_catalog::rows::PartitionRow;
 use stator_catalog::table::route_to;
 use stator_core::routing::deadline_in;
 use stator_engine::Keyspace;
-use stator_group::leader::{Entry, Unconfirmed};
+use stator_group::leader::Entry;
+use stator_group::log_queue::Payer;
 use stator_group::state::{delivery_mark, delivery_mark_key, read_delivery_mark};
 use stator_kit::task::boxed;
 use stator_replication::{EngineWrite, PartitionId};
@@ -89,7 +90,7 @@ impl Indexes {
     #[boxed]
     pub async fn take_index_batch(&self, index_batch: IndexBatch) -> Result<(), Refusal> {
         let deadline = deadline_in(index_batch.deadline_millis);
-        let (_, partition) =
+        let (table, partition) =
             self.cluster.resolve_route(&index_batch.table, index_batch.route, deadline).await?;
         let local = self.cluster.local_group(partition.group_id)?;
         let mark_key = delivery_mark_key(partition.partition_id, index_batch.source);
@@ -112,7 +113,7 @@ impl Indexes {
         let mut changes = checked.index_entries(storage_id, entries);
         changes.add_row(delivery_mark(partition.partition_id, source, last));
         let entry = Entry::maintenance(&partition, changes);
-        leader.log(entry, Unconfirmed::new(()), latch, deadline).await
+        leader.log_in_turn(Payer::Acknowledged(table.storage_id()), entry, latch, deadline).await
     }
 }
 

@@ -93,9 +93,7 @@ impl Knowledge for Known<'_> {
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError> {
         let checked = self.leader.local.backlog.check(&led.table, led.partition().partition_id);
         checked.inspect_err(|error| {
-            // The index that the error names.
-            let index = led.table.global_indexes.first().map_or("", |index| &index.name);
-            self.items.cluster.metrics.throttled(&led.table, index, Usage::Write, error);
+            self.items.throughput.count_backlog_refusal(&led.table, error);
             self.count_throttled(led);
         })
     }

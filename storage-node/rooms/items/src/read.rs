@@ -13,7 +13,7 @@ use stator_catalog::Table;
 use stator_catalog::message::{DataAnswer, DataRequest, ReadMessage, Refusal};
 use stator_core::Cluster;
 use stator_core::routing::{RouteError, Routed, deadline_in};
-use stator_engine::Keyspace;
+use stator_engine::{EngineSnapshot, Keyspace, get_items, prefetch_items};
 use stator_group::LocalGroup;
 use stator_group::stage::check_whole;
 use stator_group::state::is_retired;
@@ -145,6 +145,21 @@ impl Items {
         Ok(state.get(Keyspace::Items, key)?)
     }
 
+    /// Reads those of `items` into the block cache that this node will read for `usage`, all at once.
+    pub fn prefetch<'a>(
+        &self,
+        items: impl Iterator<Item = (&'a Table, &'a PrimaryKey)>,
+        usage: Usage,
+    ) {
+        let stored_key = |(table, key): (&Table, &PrimaryKey)| {
+            let partition = table.partition_for(key).ok()?;
+            let local = self.readable(partition.group_id)?;
+            let is_read_here = usage == Usage::Read || local.replica.leads();
+            is_read_here.then(|| Bytes::from(table.stored_key(partition, key)))
+        };
+        prefetch_items(&*self.cluster.engine, items.filter_map(stored_key).collect());
+    }
+
     /// This node's replica of `group`, if it may be read now.
     pub(super) fn readable(&self, group: GroupId) -> Option<Arc<LocalGroup>> {
         self.cluster.groups.get(group).filter(|local| local.replica.is_readable())
@@ -263,19 +278,30 @@ impl Items {
         local: &LocalGroup,
         keys: &[(PartitionId, Bytes)],
     ) -> Result<Vec<Option<Bytes>>, Refusal> {
-        let (state, group) = (self.cluster.engine.snapshot(), local.replica.id());
-        let read = |(partition, key): &(PartitionId, Bytes)| {
+        let state: Arc<dyn EngineSnapshot> = self.cluster.engine.snapshot().into();
+        let group = local.replica.id();
+        for (partition, key) in keys {
             check_whole(&*state, group, *partition, Epoch(epoch_of(key)))?;
             if is_retired(&*state, group, *partition)? {
                 return Err(Refusal::StaleRoute);
             }
-            self.throughput.traffic.read(*partition, key);
-            self.throughput.activity.requested(key, Usage::Read);
-            Ok(state.get(Keyspace::Items, key)?)
-        };
-        let items = keys.iter().map(read).collect::<Result<_, _>>()?;
+        }
+        let items = self.read_keys(&state, keys)?;
         local.check_readable()?;
         Ok(items)
+    }
+
+    /// Returns what `state` has under `keys`, and counts the reads.
+    fn read_keys(
+        &self,
+        state: &Arc<dyn EngineSnapshot>,
+        keys: &[(PartitionId, Bytes)],
+    ) -> Result<Vec<Option<Bytes>>, Refusal> {
+        for (partition, key) in keys {
+            self.throughput.traffic.read(*partition, key);
+            self.throughput.activity.requested(key, Usage::Read);
+        }
+        Ok(get_items(state, keys.iter().map(|(_, key)| key.clone()).collect())?)
     }
 
     async fn read_here(
@@ -297,10 +323,12 @@ impl Items {
         } else {
             local.check_readable()?;
         }
-        let items = keys
-            .iter()
-            .map(|(partition, key)| self.read_key(&local, *partition, key))
-            .collect::<Result<_, _>>()?;
+        let state: Arc<dyn EngineSnapshot> = self.cluster.engine.snapshot().into();
+        let items = self.read_keys(&state, keys)?;
+        for ((partition, key), _) in keys.iter().zip(&items).filter(|(_, item)| item.is_none()) {
+            // The partition may be on its way to this replica, or from it.
+            check_whole(&*state, group, *partition, Epoch(epoch_of(key)))?;
+        }
         if !consistent {
             local.check_readable()?;
         }

@@ -3,7 +3,7 @@
 //! The router finds the item's partition and sends the write to the leader of its group
 //! (`write_router.rs`). The leader does, in this order:
 //!
-//! 1. It takes the item's latch, so that nobody else writes the item meanwhile.
+//! 1. It waits for its table's turn at the log. Then it takes the item's latch, so that nobody else writes the item meanwhile.
 //! 2. It looks whether the group has answered the same request before.
 //! 3. It decides ([`super::decide`]): may the write happen, and what does it change?
 //! 4. It logs the change and hands the latch to the log, which frees it when the outcome is settled. If nothing changes, it
@@ -13,6 +13,7 @@
 //! Writes that have to wait for the latch, or for the lock of a transaction, take steps 2 to 4 together (`write_round.rs`).
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,8 +21,10 @@ use stator_catalog::Table;
 use stator_catalog::message::{Refusal, WriteMessage, WriteOutcome, Written};
 use stator_catalog::rows::PartitionRow;
 use stator_core::routing::deadline_in;
+use stator_group::LocalGroup;
 use stator_group::leader::round::{Proof, Round};
 use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_group::log_queue::Payer;
 use stator_group::outcome::refused_before;
 use stator_group::requests::Earlier;
 use stator_model::error::{ApiError, Usage};
@@ -74,6 +77,15 @@ pub(super) struct LedWrite<'a> {
     pub(super) operation: &'a WriteOperation,
 }
 
+/// A write of another node's router, resolved in this node's catalog.
+pub(super) struct ForwardedWrite {
+    table: Arc<Table>,
+    partition: PartitionRow,
+    /// Engine key of the item.
+    pub(super) key: Bytes,
+    operation: WriteOperation,
+}
+
 /// What the leader has made of a write, under its item's latch.
 pub(super) enum Evaluation {
     /// An earlier attempt has succeeded. See [`Earlier::Succeeded`].
@@ -94,22 +106,36 @@ impl Items {
     /// A write that another node's router sent here.
     pub async fn write_for_router(&self, message: WriteMessage) -> Result<Written, Refusal> {
         let deadline = deadline_in(message.deadline_millis);
+        let resolved = self.resolve_forwarded(&message, deadline).await;
+        self.write_forwarded(&message, &resolved, deadline).await
+    }
+
+    pub(super) async fn resolve_forwarded(
+        &self,
+        message: &WriteMessage,
+        deadline: Instant,
+    ) -> Result<ForwardedWrite, Refusal> {
         let (table, partition) =
-            match self.cluster.resolve_route(&message.table, message.route, deadline).await {
-                Err(Refusal::StaleRoute) => {
-                    return self.deduplicated_outcome(&message, deadline).await;
-                }
-                resolved => resolved?,
-            };
+            self.cluster.resolve_route(&message.table, message.route, deadline).await?;
         let (key, operation) =
-            from_message(&table, &message).map_err(|error| Refusal::api(&error))?;
-        let write = LedWrite {
-            table: &table,
-            partition: &partition,
-            key: Bytes::from(table.stored_key(&partition, &key)),
-            request_id: message.request_id,
-            operation: &operation,
+            from_message(&table, message).map_err(|error| Refusal::api(&error))?;
+        let key = Bytes::from(table.stored_key(&partition, &key));
+        Ok(ForwardedWrite { table, partition, key, operation })
+    }
+
+    pub(super) async fn write_forwarded(
+        &self,
+        message: &WriteMessage,
+        resolved: &Result<ForwardedWrite, Refusal>,
+        deadline: Instant,
+    ) -> Result<Written, Refusal> {
+        let ForwardedWrite { table, partition, key, operation } = match resolved {
+            Ok(write) => write,
+            Err(Refusal::StaleRoute) => return self.deduplicated_outcome(message, deadline).await,
+            Err(refusal) => return Err(refusal.clone()),
         };
+        let request_id = message.request_id;
+        let write = LedWrite { table, partition, key: key.clone(), request_id, operation };
         self.write_as_leader(write, deadline).await
     }
 
@@ -170,14 +196,24 @@ impl Items {
         let local = self.cluster.local_group(write.partition.group_id)?;
         self.cluster.await_pace([(&**write.table, write.partition)], deadline).await;
         self.await_collection(write.table, write.partition, &write.key, deadline).await?;
+        let payer = Payer::Client(write.table.storage_id());
+        local.in_turn(payer, deadline, pin!(self.write_in_turn(&local, &write, deadline))).await
+    }
+
+    async fn write_in_turn(
+        &self,
+        local: &Arc<LocalGroup>,
+        write: &LedWrite<'_>,
+        deadline: Instant,
+    ) -> Result<Written, Refusal> {
         let latch = local.latches.try_lock(&write.key);
         let leader = local.lead()?;
         let is_unlocked = leader.holder(&write.key)?.is_none();
         let Some(latch) = latch.filter(|_| is_unlocked) else {
-            return Box::pin(self.write_in_round(&local, &write, deadline)).await;
+            return Box::pin(self.write_in_round(local, write, deadline)).await;
         };
         let table = write.table.storage_id();
-        match self.evaluate(&leader, &write, None)? {
+        match self.evaluate(&leader, write, None)? {
             Evaluation::Repeated(first) => {
                 self.repeated(table, write.request_id, write.operation.return_values, first)
             }
@@ -187,7 +223,7 @@ impl Items {
             }
             Evaluation::Unchanged(unchanged) => {
                 drop(latch);
-                self.answer_unchanged(&write, unchanged, leader.into(), deadline).await
+                self.answer_unchanged(write, unchanged, leader.into(), deadline).await
             }
         }
     }

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use futures::future::{join, join_all};
 use stator_catalog::life::Need;
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal, WriteMessage, Written};
-use stator_core::routing::Routed;
 use stator_core::routing::finality::{EarlierAttempts, NamedCall, WriteError};
+use stator_core::routing::{Routed, deadline_in};
+use stator_engine::prefetch_items;
 use stator_formats::FormatLevel;
 use stator_kit::task::boxed;
-use stator_model::error::ApiError;
+use stator_model::error::{ApiError, Usage};
 use stator_model::value::item_size_bytes;
 use stator_replication::{GroupId, NodeId};
 use stator_table::WriteAction;
@@ -69,10 +70,14 @@ impl Items {
         let shared = join_all(
             shared.map(|(node, together)| self.forward(node, together, earlier, deadline)),
         );
-        let alone = alone
-            .into_iter()
-            .map(async |(place, write)| (place, self.write_for(call, write, deadline).await));
-        let (shared, mut results) = join(shared, join_all(alone)).await;
+        let alone = async {
+            self.prefetch(alone.iter().map(|(_, write)| (&*write.table, &write.key)), Usage::Write);
+            let writes = alone
+                .into_iter()
+                .map(async |(place, write)| (place, self.write_for(call, write, deadline).await));
+            join_all(writes).await
+        };
+        let (shared, mut results) = join(shared, alone).await;
         let acknowledged =
             |(place, result): Placed| (place, result.and_then(|it| acknowledge(call, it)));
         results.extend(shared.into_iter().flatten().map(acknowledged));
@@ -86,7 +91,14 @@ impl Items {
         &self,
         messages: Vec<WriteMessage>,
     ) -> Vec<Result<Written, Refusal>> {
-        join_all(messages.into_iter().map(|message| self.write_for_router(message))).await
+        // The router has given all of them one deadline.
+        let deadline = deadline_in(messages.first().map_or(0, |first| first.deadline_millis));
+        let resolved =
+            join_all(messages.iter().map(|it| self.resolve_forwarded(it, deadline))).await;
+        let keys = resolved.iter().flatten().map(|write| write.key.clone());
+        prefetch_items(&*self.cluster.engine, keys.collect());
+        let writes = messages.iter().zip(&resolved);
+        join_all(writes.map(|(message, it)| self.write_forwarded(message, it, deadline))).await
     }
 
     /// Routes a write whose leader is known, and is another node.

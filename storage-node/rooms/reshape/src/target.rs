@@ -5,6 +5,7 @@ use stator_catalog::message::reshape::{ItemBatch, ReshapeAnswer, ReshapeName};
 use stator_catalog::rows::PartitionRow;
 use stator_group::latch::Latch;
 use stator_group::leader::{Entry, Leader, Unconfirmed};
+use stator_group::log_queue::Payer;
 use stator_group::stage::{Stage, stage_of};
 use stator_group::state::delivery_mark;
 use stator_types::Hlc;
@@ -44,7 +45,7 @@ impl Reshaper {
         let footprint = changes.footprint();
         let grant = self.cluster.grant_space_in(&reshape.table, target.group_id, footprint)?;
         let entry = Entry::new_write(grant, target, changes);
-        leader.log(entry, Unconfirmed::new(()), latch, deadline).await?;
+        leader.log_in_turn(Payer::Background, entry, latch, deadline).await?;
         Ok(ReshapeAnswer::Done)
     }
 

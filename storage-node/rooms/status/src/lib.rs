@@ -149,6 +149,8 @@ impl Status {
                 .get()
                 .is_some_and(ServerMetrics::blocks_clients),
             troubled_requests: self.throughput.admission.troubled_requests(),
+            throttled_requests: self.throughput.admission.throttled_requests(),
+            index_lags: self.surveyed.long_index_lags(),
             replicas: replicas_of(
                 self.cluster.node_id(),
                 &self.cluster.voters_of_groups(),

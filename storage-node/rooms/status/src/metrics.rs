@@ -12,8 +12,15 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeLabelSet};
 use prometheus_client::metrics::MetricType;
+use stator_admin_api::IndexLag;
 use stator_catalog::CatalogState;
+use stator_catalog::rows::TableStatusRow;
 use stator_replication::{GroupId, NodeId};
+
+/// A longer lag of a global index is a finding. A failover causes a shorter one.
+const INDEX_LAG_MAX: Duration = Duration::from_secs(5);
+/// The most tables whose lag a node reports.
+const INDEX_LAGS_MAX: usize = 5;
 
 /// The node's state at its last survey.
 #[derive(Debug, Default)]
@@ -76,6 +83,23 @@ pub struct Surveyed(Arc<Mutex<Option<Arc<Survey>>>>);
 impl Surveyed {
     pub(crate) fn replace(&self, survey: Survey) {
         *self.0.lock() = Some(Arc::new(survey));
+    }
+
+    /// Returns the tables whose global indexes lag the most. An import or a backfill keeps a backlog on purpose, and is left out.
+    pub(crate) fn long_index_lags(&self) -> Vec<IndexLag> {
+        let Some(survey) = self.0.lock().clone() else { return Vec::new() };
+        let is_loading = |name: &Arc<str>| {
+            survey.catalog.tables.get(name).is_none_or(|it| it.row.status != TableStatusRow::Active)
+                || survey.backfills.keys().any(|(table, _)| table == name)
+        };
+        let long = survey.index_lags.iter().filter(|(_, lag)| lag.age > INDEX_LAG_MAX);
+        let mut lags =
+            Vec::from_iter(long.filter(|(name, _)| !is_loading(name)).map(|(name, lag)| {
+                IndexLag { table: name.to_string(), seconds: lag.age.as_secs(), entries: lag.count }
+            }));
+        lags.sort_by_key(|lag| std::cmp::Reverse(lag.seconds));
+        lags.truncate(INDEX_LAGS_MAX);
+        lags
     }
 
     pub(crate) fn stalled(&self) -> BTreeSet<(GroupId, NodeId)> {

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use stator_admin_api::{Stage, TroubledRequests};
+use stator_admin_api::{Limit, Stage, ThrottledRequests, TroubledRequests};
 pub use stator_admission::AdmissionMetrics;
 use stator_admission::{Admission, Limits, Outcome, Pacer, Refusal, Request, Ticket, id_of};
 use stator_catalog::Table;
@@ -27,8 +27,10 @@ use stator_table::keys::StorageId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::troubles::{BadOutcome, StageTimes, Troubles};
+use self::troubles::{BadOutcome, Reached, StageTimes, Throttlings, Troubles};
 
+/// Requests that name no table share a pacer under this id.
+pub const ANY_TABLE: StorageId = StorageId(0);
 /// The connection limit already bounds the requests, because each has a connection of its own.
 const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
 /// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
@@ -52,12 +54,16 @@ pub enum Kind {
     Scan,
     /// SearchVectors.
     Search,
+    /// GetRecords.
+    Stream,
     /// Writes of single items, also in batches.
     Write,
     /// A transaction that reads.
     TransactRead,
     /// A transaction that writes.
     TransactWrite,
+    /// Any operation that neither reads nor writes data. It is only paced.
+    Control,
 }
 
 /// What a request competes for. Each replica group of a table has its own lanes, because its leader can be overloaded alone.
@@ -91,6 +97,7 @@ pub struct NodeAdmission {
     /// A change of the catalog removes those that are not in use.
     pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
     troubles: Mutex<Troubles>,
+    throttlings: Mutex<Throttlings>,
     /// The number of write transactions that run or wait for admission.
     transactions: AtomicUsize,
 }
@@ -131,11 +138,12 @@ impl NodeAdmission {
             admission,
             pacers: RwLock::default(),
             troubles: Mutex::default(),
+            throttlings: Mutex::default(),
             transactions: AtomicUsize::new(0),
         }
     }
 
-    /// Runs another node's request in the turns of its lane. `table` may also be the id of one of its indexes.
+    /// Runs a request that this node does not admit in the turns of its lane. `table` may also be the id of one of its indexes.
     pub async fn pace<F: Future>(
         &self,
         table: StorageId,
@@ -148,6 +156,26 @@ impl NodeAdmission {
     /// Returns the tables whose requests keep going badly, the worst first.
     pub fn troubled_requests(&self) -> Vec<TroubledRequests> {
         self.troubles.lock().report(Instant::now())
+    }
+
+    /// Returns the limits of tables and indexes at which requests keep being refused.
+    pub fn throttled_requests(&self) -> Vec<ThrottledRequests> {
+        self.throttlings.lock().report(Instant::now())
+    }
+
+    /// Counts a refusal at a limit of `table` or of its global `index`, for the metrics and the status.
+    pub(crate) fn note_throttled(
+        &self,
+        table: &Table,
+        index: Option<&str>,
+        usage: Usage,
+        limit: Limit,
+        error: &ApiError,
+    ) {
+        self.cluster.metrics.throttled(table, index.unwrap_or_default(), usage, error);
+        let reached =
+            Reached { index: index.map(str::to_owned), is_write: usage == Usage::Write, limit };
+        self.throttlings.lock().note(&table.row.name, reached, Instant::now());
     }
 
     pub(crate) fn catalog_changed(&self) {
@@ -259,6 +287,9 @@ impl Admitted<'_> {
             // Waiters hold other locks. So many of them keep each other from committing, unless the lane limits them.
             is_convoy = self.watch.node.transactions.load(Ordering::Relaxed) >= CONVOY_MIN;
         }
+        if self.watch.stage == Stage::Memory && result.as_ref().is_err_and(ApiError::is_throttled) {
+            self.watch.end = Err(Refusal::Full);
+        }
         if result.as_ref().is_err_and(is_throttled_for_disks) {
             // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
             self.watch.times.add(Stage::Compaction, SLOW);
@@ -301,7 +332,9 @@ impl<'a> Watch<'a> {
     /// Ends the current stage. The request has spent the last `busy` of that time on the processor.
     fn enter(&mut self, next: Stage, busy: Duration) {
         let now = Instant::now();
+        let is_stream = self.kind == Kind::Stream;
         let stage = match self.stage {
+            Stage::Admission | Stage::Processor if is_stream => Stage::StreamReaders,
             Stage::Admission | Stage::Replica if self.has_hot_key => Stage::HotItem,
             // The leader delays the write, and does not tell the router why.
             Stage::Replica | Stage::OtherNode
@@ -312,7 +345,7 @@ impl<'a> Watch<'a> {
             stage => stage,
         };
         self.times.add(stage, (now - self.stage_began).saturating_sub(busy));
-        self.times.add(Stage::Processor, busy);
+        self.times.add(if is_stream { Stage::StreamReaders } else { Stage::Processor }, busy);
         (self.stage, self.stage_began) = (next, now);
     }
 

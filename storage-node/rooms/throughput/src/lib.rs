@@ -14,12 +14,13 @@ pub mod traffic;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_admin_api::Limit;
 use stator_catalog::Table;
 use stator_catalog::rows::{IndexBillingRow, TableRow, WarmRow};
 use stator_core::Cluster;
 use stator_core::options::PartitionLimits;
 use stator_core::room::Room;
-use stator_model::error::{ApiError, Usage};
+use stator_model::error::{ApiError, ThroughputLimit, Usage};
 use stator_replication::{GroupId, PartitionId};
 use stator_table::IndexKind;
 use stator_table::IndexUnits;
@@ -46,6 +47,16 @@ pub struct Throughput {
     pub hot_keys: HotKeys,
     /// The counts for advice.
     pub activity: Activity,
+}
+
+fn limit_of(error: &ApiError) -> Limit {
+    match ThroughputLimit::of(error) {
+        Some(ThroughputLimit::ProvisionedThroughput) => Limit::Provisioned,
+        Some(ThroughputLimit::MaxOnDemandThroughput) => Limit::OnDemandMaximum,
+        Some(ThroughputLimit::KeyRangeThroughput) => Limit::Partition,
+        Some(ThroughputLimit::AccountLimit) => Limit::OnDemandGrowth,
+        None => Limit::Other,
+    }
 }
 
 impl Room for Throughput {
@@ -101,9 +112,16 @@ impl Throughput {
         self.throttle.admit(&consumer, usage, partition.0, self.throttle_now()).inspect_err(
             |error| {
                 self.activity.throttled(table.storage_id());
-                self.cluster.metrics.throttled(table, "", usage, error);
+                self.admission.note_throttled(table, None, usage, limit_of(error), error);
             },
         )
+    }
+
+    /// Counts a write that was refused because too many changes wait for the table's global indexes.
+    pub fn count_backlog_refusal(&self, table: &Table, error: &ApiError) {
+        // The index that the error names.
+        let index = table.global_indexes.first().map(|index| index.name.as_str());
+        self.admission.note_throttled(table, index, Usage::Write, Limit::IndexBacklog, error);
     }
 
     /// Charges the table for a request.
@@ -133,7 +151,13 @@ impl Throughput {
                 let now = self.throttle_now();
                 self.throttle.admit(&consumer, usage, partition.0, now).inspect_err(|error| {
                     self.activity.throttled(StorageId(consumer.storage_id));
-                    self.cluster.metrics.throttled(table, index_name, usage, error);
+                    self.admission.note_throttled(
+                        table,
+                        Some(index_name),
+                        usage,
+                        limit_of(error),
+                        error,
+                    );
                 })
             }
         }

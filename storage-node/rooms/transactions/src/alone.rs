@@ -1,6 +1,7 @@
 //! A transaction whose items all lie in its coordinator's group. It is one command, takes no locks, and shares a round with the
 //! other requests that wait for its items (ADR 0068).
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 
 use super::Transactions;
 use super::coordinate::deciding;
-use super::decide::{Denial, ReadyAction, keys_of};
+use super::decide::{Denial, ReadyAction, keys_of, payer_of};
 use super::participate::COMMAND_SIZE_BYTES_MAX;
 use super::running::Registration;
 
@@ -43,6 +44,7 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<Option<TransactWritten>, Refusal> {
         let ready = self.ready_actions(&message.actions, deadline).await?;
+        let payer = payer_of(&ready)?;
         let (mut keys, request_id) = (keys_of(&ready), message.call_id());
         // A refusal of the call becomes final under this latch. Replicas would skip the command
         // after it, but apply those that the round has evaluated on its changes.
@@ -56,7 +58,8 @@ impl Transactions {
         let evaluate = move |leader: &Leader, round: &mut Round<'_>| {
             this.add_to_round(leader, round, &message, registration, &ready)
         };
-        match local.in_round(claim, evaluate).await? {
+        let round = pin!(local.in_round(claim, evaluate));
+        match local.in_turn(payer, deadline, round).await? {
             (Reply::Added(charges), proof) => {
                 let written = Unconfirmed::new(TransactWritten { replayed: false, charges });
                 proof.applied(written, deadline).await.map(Some)

@@ -7,10 +7,12 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ActionMessage, Attempt, Charge};
 use stator_catalog::rows::PartitionRow;
+use stator_engine::prefetch_items;
 use stator_group::changes::Changes;
 use stator_group::collections::Growth;
 use stator_group::leader::round::Round;
 use stator_group::leader::{Leader, Unconfirmed};
+use stator_group::log_queue::Payer;
 use stator_group::partition::{DecidedChange, ItemRows, LedPartition};
 use stator_group::space::{Footprint, SpaceGrant};
 use stator_group::state::deletion_mark_of;
@@ -64,6 +66,12 @@ pub(super) enum Denial {
     Refused(ApiError),
 }
 
+/// Returns who pays for a transaction's bytes in one group's log: the table of its first action there.
+pub(super) fn payer_of(actions: &[ReadyAction]) -> Result<Payer, Refusal> {
+    let first = actions.first().ok_or(Refusal::NotExecuted)?;
+    Ok(Payer::Client(first.table.storage_id()))
+}
+
 impl Transactions {
     /// Parses the actions of a message.
     ///
@@ -86,6 +94,7 @@ impl Transactions {
         }
         let writes = Vec::from_iter(ready.iter().map(|it| (&*it.table, &it.partition)));
         self.cluster.await_pace(writes, deadline).await;
+        prefetch_items(&*self.cluster.engine, keys_of(&ready));
         Ok(ready)
     }
 

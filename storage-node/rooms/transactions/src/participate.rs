@@ -4,6 +4,7 @@
 //! Both messages may come any number of times. A repeated preparation is recognised by its request id. A repeated decision
 //! finds no locks of its attempt and has nothing left to do.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use stator_catalog::message::transactions::{
     ActionMessage, Attempt, FinishMessage, Outcome, PrepareMessage, Prepared,
 };
 use stator_engine::Keyspace;
+use stator_group::LocalGroup;
 use stator_group::changes::Changes;
 use stator_group::latch::Latch;
 use stator_group::leader::{Entry, Leader, LogTarget, Unconfirmed};
@@ -25,7 +27,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::Transactions;
-use super::decide::{Decided, Denial, keys_of};
+use super::decide::{Decided, Denial, ReadyAction, keys_of, payer_of};
 
 /// Bytes of changes in one command. The next change begins another command. A message to another node holds 32 MiB, and one
 /// item with all its index entries and images is at most some 10 MiB.
@@ -40,9 +42,20 @@ impl Transactions {
     ) -> Result<Prepared, Refusal> {
         let local = self.cluster.local_group(message.group)?;
         let ready = self.ready_actions(&message.actions, deadline).await?;
+        let prepare = pin!(self.prepare_in_turn(&local, message, &ready, deadline));
+        local.in_turn(payer_of(&ready)?, deadline, prepare).await
+    }
+
+    async fn prepare_in_turn(
+        &self,
+        local: &Arc<LocalGroup>,
+        message: &PrepareMessage,
+        ready: &[ReadyAction],
+        deadline: Instant,
+    ) -> Result<Prepared, Refusal> {
         let wait_millis = message.actions.iter().map(ActionMessage::wait_millis).min();
         let wait = Duration::from_millis(wait_millis.unwrap_or(0).into()).min(WAIT_MAX);
-        let (keys, wait) = (keys_of(&ready), LockWait::Until(Instant::now() + wait));
+        let (keys, wait) = (keys_of(ready), LockWait::Until(Instant::now() + wait));
         let owner =
             Some(Owner { record: message.attempt.record, coordinator: message.coordinator });
         let latches = local.lead()?.latch_unlocked(&keys, owner, wait, deadline).await?;
@@ -52,7 +65,7 @@ impl Transactions {
             return Ok(first);
         }
         let asker = (message.attempt, message.coordinator);
-        let (decided, grant) = match self.decide_actions(&leader, asker, &ready, None)? {
+        let (decided, grant) = match self.decide_actions(&leader, asker, ready, None)? {
             Ok(granted) => granted,
             Err(denial) => {
                 drop(latches);

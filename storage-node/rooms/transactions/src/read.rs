@@ -17,7 +17,7 @@ use stator_catalog::Table;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ReadVersionsMessage, Version};
 use stator_core::routing::RouteError;
-use stator_engine::{EngineSnapshot, Keyspace};
+use stator_engine::{EngineSnapshot, Keyspace, prefetch_items};
 use stator_group::leader::Leader;
 use stator_group::locks::{LockWait, WAIT_MAX};
 use stator_group::state::deletion_mark_of;
@@ -183,10 +183,11 @@ impl Transactions {
         let local = self.cluster.local_group(message.group)?;
         local.replica.read_index(deadline).await?;
         let leader = local.lead()?;
+        let keys = Vec::from_iter(message.keys.iter().map(|(_, key)| key.clone()));
+        prefetch_items(&*self.cluster.engine, keys.clone());
         let mut versions = self.versions_now(&leader, message)?;
         // The snapshot decides whether to wait, because the leader's list of locks follows the engine.
         if message.with_items && versions.iter().any(|version| version.is_locked) {
-            let keys = Vec::from_iter(message.keys.iter().map(|(_, key)| key.clone()));
             let _latches =
                 leader.latch_unlocked(&keys, None, LockWait::WhileLocksChange, deadline).await?;
             // The wait may have outlasted the term.

@@ -5,7 +5,7 @@ use serde::de::MapAccess;
 use super::{SHARD_ITERATOR_LENGTH, required_length};
 use crate::error::ApiError;
 use crate::json::read::{Member, Members, read_request};
-use crate::json::write::{Object, write_list};
+use crate::json::write::Object;
 use crate::operations::constraints::Constraints;
 use crate::table::StreamViewType;
 use crate::value::Item;
@@ -100,53 +100,32 @@ pub struct Record {
     pub by_expiry: bool,
 }
 
-/// One page of records.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct GetRecordsResponse {
-    /// The records in the order of their sequence numbers.
-    pub records: Vec<Record>,
-    /// The place where the next page begins; absent after the last record of a closed shard.
-    pub next_shard_iterator: Option<String>,
-}
-
-impl GetRecordsResponse {
-    /// Writes the body of the answer.
-    pub fn to_json(&self) -> Vec<u8> {
-        let size: u64 = self.records.iter().map(|record| record.size_bytes).sum();
-        let size = usize::try_from(size).unwrap_or(0) * 2 + self.records.len() * 400 + 512;
-        let mut out = Vec::with_capacity(size);
-        let mut object = Object::begin(&mut out);
-        write_list(&self.records, object.member("Records"), write_record);
-        let next = self.next_shard_iterator.as_deref();
-        object.optional_text("NextShardIterator", next);
+impl Record {
+    /// Appends the record as a member of `Records` in the answer.
+    pub fn write_json(&self, out: &mut Vec<u8>) {
+        let mut object = Object::begin(out);
+        object.text("eventID", &self.event_id);
+        object.text("eventName", self.event_name.as_str());
+        object.text("eventVersion", "1.1");
+        object.text("eventSource", "aws:dynamodb");
+        object.text("awsRegion", &self.aws_region);
+        let mut change = Object::begin(object.member("dynamodb"));
+        change.whole("ApproximateCreationDateTime", self.approximate_creation_date_time);
+        change.optional_item("Keys", Some(&self.keys));
+        change.optional_item("NewImage", self.new_image.as_ref());
+        change.optional_item("OldImage", self.old_image.as_ref());
+        change.text("SequenceNumber", &self.sequence_number);
+        change.whole("SizeBytes", self.size_bytes);
+        change.text("StreamViewType", self.stream_view_type.as_str());
+        change.end();
+        if self.by_expiry {
+            let mut identity = Object::begin(object.member("userIdentity"));
+            identity.text("PrincipalId", "dynamodb.amazonaws.com");
+            identity.text("Type", "Service");
+            identity.end();
+        }
         object.end();
-        out
     }
-}
-
-fn write_record(record: &Record, out: &mut Vec<u8>) {
-    let mut object = Object::begin(out);
-    object.text("eventID", &record.event_id);
-    object.text("eventName", record.event_name.as_str());
-    object.text("eventVersion", "1.1");
-    object.text("eventSource", "aws:dynamodb");
-    object.text("awsRegion", &record.aws_region);
-    let mut change = Object::begin(object.member("dynamodb"));
-    change.whole("ApproximateCreationDateTime", record.approximate_creation_date_time);
-    change.optional_item("Keys", Some(&record.keys));
-    change.optional_item("NewImage", record.new_image.as_ref());
-    change.optional_item("OldImage", record.old_image.as_ref());
-    change.text("SequenceNumber", &record.sequence_number);
-    change.whole("SizeBytes", record.size_bytes);
-    change.text("StreamViewType", record.stream_view_type.as_str());
-    change.end();
-    if record.by_expiry {
-        let mut identity = Object::begin(object.member("userIdentity"));
-        identity.text("PrincipalId", "dynamodb.amazonaws.com");
-        identity.text("Type", "Service");
-        identity.end();
-    }
-    object.end();
 }
 
 #[derive(Default)]

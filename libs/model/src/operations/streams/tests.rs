@@ -119,16 +119,17 @@ fn a_record_has_the_services_shape_and_an_expiry_its_identity() {
         stream_view_type: crate::table::StreamViewType::OldImage,
         by_expiry: true,
     };
-    let response = GetRecordsResponse { records: vec![record], next_shard_iterator: None };
+    let mut json = Vec::new();
+    record.write_json(&mut json);
     assert_eq!(
-        String::from_utf8(response.to_json()).unwrap(),
+        String::from_utf8(json).unwrap(),
         concat!(
-            r#"{"Records":[{"eventID":"00000000000000000000000000000000","eventName":"REMOVE","#,
+            r#"{"eventID":"00000000000000000000000000000000","eventName":"REMOVE","#,
             r#""eventVersion":"1.1","eventSource":"aws:dynamodb","awsRegion":"us-east-1","#,
             r#""dynamodb":{"ApproximateCreationDateTime":1769860800,"Keys":{"pk":{"S":"a"}},"#,
             r#""OldImage":{"pk":{"S":"a"}},"SequenceNumber":"1208925819614629174706176","#,
             r#""SizeBytes":6,"StreamViewType":"OLD_IMAGE"},"#,
-            r#""userIdentity":{"PrincipalId":"dynamodb.amazonaws.com","Type":"Service"}}]}"#
+            r#""userIdentity":{"PrincipalId":"dynamodb.amazonaws.com","Type":"Service"}}"#
         )
     );
 }

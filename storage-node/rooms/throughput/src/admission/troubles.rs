@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use stator_admin_api::{Stage, TroubledRequests};
+use stator_admin_api::{Limit, Stage, ThrottledRequests, TroubledRequests};
 use tokio::time::Instant;
 
 /// An episode ends after this time without trouble. It is twice the deadline, so one client's failures in a row form an episode.
@@ -22,7 +22,7 @@ const REQUESTS_MIN: u64 = 3;
 const TABLES_MAX: usize = 5;
 
 /// The stages that [`StageTimes`] has, in the order of their declaration.
-const STAGES: [Stage; 9] = [
+const STAGES: [Stage; 11] = [
     Stage::Admission,
     Stage::HotItem,
     Stage::Memory,
@@ -32,6 +32,8 @@ const STAGES: [Stage; 9] = [
     Stage::Replica,
     Stage::Compaction,
     Stage::Locks,
+    Stage::Log,
+    Stage::StreamReaders,
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,21 @@ struct OfTable {
     episodes: BTreeMap<BadOutcome, Episode>,
     /// A moving sum over about the last 16 requests.
     times: StageTimes,
+}
+
+/// The refusals at the limits of tables and indexes. Each report removes the episodes that have ended.
+#[derive(Debug, Default)]
+pub(super) struct Throttlings(BTreeMap<String, BTreeMap<Reached, Episode>>);
+
+/// A limit of one table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Reached {
+    /// The global index that has the limit, if the table itself does not.
+    pub(super) index: Option<String>,
+    /// Whether it limits writes.
+    pub(super) is_write: bool,
+    /// The kind of limit.
+    pub(super) limit: Limit,
 }
 
 #[derive(Debug)]
@@ -118,6 +135,43 @@ impl Troubles {
     }
 }
 
+impl Throttlings {
+    pub(super) fn note(&mut self, table: &str, reached: Reached, now: Instant) {
+        let episodes = self.0.entry(table.to_owned()).or_default();
+        episodes.retain(|_, episode| now - episode.last <= GAP);
+        let episode =
+            episodes.entry(reached).or_insert(Episode { first: now, last: now, requests: 0 });
+        episode.last = now;
+        episode.requests += 1;
+    }
+
+    pub(super) fn report(&mut self, now: Instant) -> Vec<ThrottledRequests> {
+        let mut reports = Vec::new();
+        self.0.retain(|table, episodes| {
+            episodes.retain(|_, episode| now - episode.last <= GAP);
+            let lasting = episodes.iter().filter(|(_, episode)| episode.has_lasted(SPAN_MIN));
+            reports.extend(lasting.map(|(reached, episode)| ThrottledRequests {
+                table: table.clone(),
+                index: reached.index.clone(),
+                is_write: reached.is_write,
+                limit: reached.limit,
+                seconds: (now - episode.first).as_secs(),
+                requests: episode.requests,
+            }));
+            !episodes.is_empty()
+        });
+        reports.sort_by_key(|report| Reverse(report.requests));
+        reports.truncate(TABLES_MAX);
+        reports
+    }
+}
+
+impl Episode {
+    fn has_lasted(&self, span: Duration) -> bool {
+        self.last - self.first >= span && self.requests >= REQUESTS_MIN
+    }
+}
+
 impl OfTable {
     fn end_episodes(&mut self, now: Instant) {
         self.episodes.retain(|_, episode| now - episode.last <= GAP);
@@ -126,8 +180,7 @@ impl OfTable {
     fn report(&self, table: &str, now: Instant) -> Option<TroubledRequests> {
         let lasting = |trouble: BadOutcome| {
             let span_min = if trouble == BadOutcome::Refused { REFUSED_SPAN_MIN } else { SPAN_MIN };
-            let episode = self.episodes.get(&trouble);
-            episode.filter(|it| it.last - it.first >= span_min && it.requests >= REQUESTS_MIN)
+            self.episodes.get(&trouble).filter(|episode| episode.has_lasted(span_min))
         };
         let episodes = self.episodes.keys().copied().filter_map(lasting);
         let first = episodes.map(|episode| episode.first).min()?;
