@@ -4,7 +4,7 @@
 //! only a *window* of bytes in flight. Further writes wait here, where tables take turns by bytes, as in start-time fair queueing.
 //!
 //! The size of a write is known only after its evaluation. So a write that leaves the queue gets a permit for the size of its
-//! table's last write. It keeps the permit for one poll, in which it evaluates and proposes. The table is then charged for the
+//! table's recent writes. It keeps the permit for one poll, in which it evaluates and proposes. The table is then charged for the
 //! bytes that the poll has proposed. A write that has to wait for a latch or a lock instead has given up its permit by then.
 
 #[cfg(test)]
@@ -79,7 +79,8 @@ struct State {
 struct Flow {
     /// It advances by the bytes that the flow is charged.
     virtual_time: u64,
-    last_bytes: usize,
+    /// The size of its next permit. It rises at once and falls slowly, or one small write would let a window of large ones pass.
+    expected_bytes: usize,
     /// Each gets the size of its permit.
     waiters: VecDeque<oneshot::Sender<usize>>,
 }
@@ -190,7 +191,7 @@ impl State {
         let flow = self.flows.entry(id).or_insert_with(|| {
             self.order.insert((self.virtual_now, id));
             let waiters = VecDeque::new();
-            Flow { virtual_time: self.virtual_now, last_bytes: ENTRY_SIZE_BYTES_MAX, waiters }
+            Flow { virtual_time: self.virtual_now, expected_bytes: ENTRY_SIZE_BYTES_MAX, waiters }
         });
         // Otherwise a log that stands still would collect all writes that have given up.
         while flow.waiters.pop_front_if(|first| first.is_closed()).is_some() {}
@@ -208,7 +209,7 @@ impl State {
             && let Some(&(virtual_time, id)) = self.order.first()
         {
             let flow = self.flows.get_mut(&id).expect("`order` and `flows` have the same flows");
-            let bytes = flow.last_bytes;
+            let bytes = flow.expected_bytes;
             match flow.waiters.pop_front().map(|waiter| waiter.send(bytes)) {
                 Some(Ok(())) => {
                     self.virtual_now = self.virtual_now.max(virtual_time);
@@ -231,7 +232,7 @@ impl State {
         self.order.remove(&(flow.virtual_time, id));
         flow.virtual_time += bytes as u64 * factor;
         flow.virtual_time = flow.virtual_time.saturating_sub(before as u64 * factor);
-        flow.last_bytes = bytes;
+        flow.expected_bytes = bytes.max(flow.expected_bytes - flow.expected_bytes / 8);
         self.order.insert((flow.virtual_time, id));
     }
 }

@@ -87,6 +87,22 @@ async fn a_small_write_waits_for_one_window_and_the_loader_keeps_its_rate() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_write_of_a_table_does_not_let_all_its_large_ones_pass() {
+    let log = Log::new(MILLI);
+    let most = async {
+        let mut most = 0;
+        for _ in 0..5_000 {
+            sleep(MILLI).await;
+            most = log.queue.0.lock().proposed_bytes.max(most);
+        }
+        most
+    };
+    let (_, _, most) =
+        tokio::join!(log.load(LOUD, 100, 300_000), log.load(LOUD, 1, COMMAND_BYTES_MIN), most);
+    assert!(most < 5 * 300_000, "{most}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn tables_share_bytes_whatever_their_writers_and_sizes() {
     let log = Log::new(MILLI);
     let (large, small) = tokio::join!(log.load(LOUD, 500, 300_000), log.load(QUIET, 400, 10_000));
