@@ -369,7 +369,7 @@ def test_undo_survives_kills_while_customers_pay(encrypted: Any, tmp_path: pathl
             flags = [f"--from={began}", f"--where={RUINED}", "--apply"]
             orders.kill_in_the_middle("undo", *flags)
             kill(encrypted, 2)
-            resumed = orders.run("undo", *flags)
+            resumed = orders.run("undo", *flags, timeout=DEADLINE_SECONDS * ruined // 1_000)
             restart(encrypted, 2)
         finally:
             stop.set()
