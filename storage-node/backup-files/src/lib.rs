@@ -5,6 +5,7 @@
 
 pub mod store;
 
+mod blocks;
 pub mod entry;
 pub mod envelope;
 pub mod manifest;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
 
 use bytes::Bytes;
-use bytes::buf::{Buf as _, Reader};
+use bytes::buf::Buf as _;
 use flate2::bufread::MultiGzDecoder;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -14,12 +14,17 @@ use stator_model::value::Item;
 use stator_table::version::{RegionId, Version};
 use stator_types::Hlc;
 
+use crate::blocks::{Block, Index, KeyHash, Text};
 use crate::entry::{FileEntry, sha256, stamp};
 use crate::store::StoreError;
 use crate::write::{CHANGES, ITEMS, LINES_VERSION};
 
 /// An item has at most 400 KB, which grow to six times as much if all its characters have to be escaped.
 const LINE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// How much a reader decompresses at a time: if it reads all lines, if it looks for single ones, and for the first of a block.
+const STEP_BYTES: usize = 64 * 1024;
+const SEEK_STEP_BYTES: usize = 4 * 1024;
+const PEEK_STEP_BYTES: usize = 1_024;
 
 /// Why files cannot be restored. The message names the file.
 #[derive(Debug, thiserror::Error)]
@@ -77,17 +82,25 @@ impl ItemLines {
 
     /// Moves to the next item, and returns only its key attributes. That is several times cheaper than the whole item.
     pub(crate) fn next_key(&mut self, schema: &KeySchema) -> Option<Result<Item, FileError>> {
-        #[derive(Deserialize)]
-        struct Line<'a> {
-            #[serde(borrow, rename = "Item")]
-            item: BTreeMap<String, &'a RawValue>,
-        }
-        self.0.next(|line| {
-            let Line { mut item } =
-                serde_json::from_slice(line).map_err(|error| error.to_string())?;
-            item.retain(|name, _| schema.attributes().any(|key| key.name == *name));
-            item_of(&serde_json::to_string(&item).map_err(|error| error.to_string())?)
-        })
+        self.0.next(|line| keys_of(line, schema))
+    }
+
+    /// Returns the first block after the line that comes next, and the key attributes of its first item.
+    pub(crate) fn next_block(
+        &self,
+        schema: &KeySchema,
+    ) -> Result<Option<(Block, Item)>, FileError> {
+        let Lines { index, read, .. } = &self.0;
+        let later = index.blocks.partition_point(|block| u64::from(block.line) <= *read);
+        let Some(block) = index.blocks.get(later) else { return Ok(None) };
+        let (mut text, mut line) = (index.text_from(*block, PEEK_STEP_BYTES), Vec::new());
+        let keys = read_line(&mut text, &mut line).and_then(|()| keys_of(&line, schema));
+        Ok(Some((*block, keys.map_err(|reason| self.0.damaged(reason))?)))
+    }
+
+    /// Continues with the first item of `block`.
+    pub(crate) fn seek(&mut self, block: Block) {
+        self.0.seek(block);
     }
 
     /// Returns the timestamp and the DynamoDB JSON of the item that [`Self::next_key`] has moved to.
@@ -104,6 +117,18 @@ impl ItemLines {
         let Line { stamp, item } = line.map_err(|error| self.0.damaged(error.to_string()))?;
         Ok((stamp, item.get().to_owned()))
     }
+}
+
+/// Returns the key attributes in a line of a file of items.
+fn keys_of(line: &[u8], schema: &KeySchema) -> Result<Item, String> {
+    #[derive(Deserialize)]
+    struct Line<'a> {
+        #[serde(borrow, rename = "Item")]
+        item: BTreeMap<String, &'a RawValue>,
+    }
+    let Line { mut item } = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    item.retain(|name, _| schema.attributes().any(|key| key.name == *name));
+    item_of(&serde_json::to_string(&item).map_err(|error| error.to_string())?)
 }
 
 impl Iterator for ItemLines {
@@ -169,6 +194,30 @@ impl ChangeLines {
     pub fn open(entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
         Lines::open(CHANGES, entry, body).map(Self)
     }
+
+    /// Returns the next change whose key `is_wanted`. If the file has no index of its keys, it returns every change.
+    pub(crate) fn next_of(
+        &mut self,
+        is_wanted: impl Fn(KeyHash) -> bool,
+    ) -> Option<Result<Change, FileError>> {
+        let lines = &mut self.0;
+        if !lines.index.keys.is_empty() {
+            let mut later = lines.index.keys.iter().skip(usize::try_from(lines.read).ok()?);
+            let wanted = lines.read + later.position(|key| is_wanted(*key))? as u64;
+            let blocks = &lines.index.blocks;
+            let begun = blocks.partition_point(|block| u64::from(block.line) <= wanted);
+            let own = begun.checked_sub(1).and_then(|last| blocks.get(last)).copied();
+            if let Some(block) = own.filter(|block| u64::from(block.line) > lines.read) {
+                lines.seek(block);
+            }
+            while lines.read < wanted {
+                if let Err(error) = lines.next(|_| Ok(()))? {
+                    return Some(Err(error));
+                }
+            }
+        }
+        self.next()
+    }
 }
 
 impl Iterator for ChangeLines {
@@ -215,7 +264,8 @@ fn origin_of(text: &str) -> Result<Version, String> {
 
 struct Lines {
     entry: FileEntry,
-    text: BufReader<MultiGzDecoder<Reader<Bytes>>>,
+    index: Index,
+    text: Text,
     /// The last line that was read.
     line: Vec<u8>,
     read: u64,
@@ -225,10 +275,11 @@ struct Lines {
 impl Lines {
     fn open(format: &str, entry: &FileEntry, body: Bytes) -> Result<Self, FileError> {
         check(entry, &body)?;
-        let text = BufReader::with_capacity(64 * 1024, MultiGzDecoder::new(body.reader()));
-        let entry = entry.clone();
-        let mut lines = Self { entry, text, line: Vec::new(), read: 0, has_ended: false };
-        lines.read_line().map_err(|reason| lines.damaged(reason))?;
+        let (entry, index) = (entry.clone(), Index::of(&body, entry.items));
+        let text: Text =
+            BufReader::with_capacity(STEP_BYTES, Box::new(MultiGzDecoder::new(body.reader())));
+        let mut lines = Self { entry, index, text, line: Vec::new(), read: 0, has_ended: false };
+        read_line(&mut lines.text, &mut lines.line).map_err(|reason| lines.damaged(reason))?;
         check_head(format, LINES_VERSION, &lines.entry.path, &lines.line)?;
         Ok(lines)
     }
@@ -240,7 +291,7 @@ impl Lines {
         if self.has_ended {
             return None;
         }
-        let outcome = self.read_line().and_then(|()| {
+        let outcome = read_line(&mut self.text, &mut self.line).and_then(|()| {
             if !self.line.is_empty() {
                 self.read += 1;
                 return parse(&self.line).map(Some);
@@ -256,20 +307,24 @@ impl Lines {
         outcome.map_err(|reason| self.damaged(reason)).transpose()
     }
 
-    /// Reads the next line. It is empty at the end of the file.
-    fn read_line(&mut self) -> Result<(), String> {
-        self.line.clear();
-        let mut rest = (&mut self.text).take(LINE_BYTES_MAX);
-        let read = rest.read_until(b'\n', &mut self.line).map_err(|error| error.to_string())?;
-        if read as u64 == LINE_BYTES_MAX {
-            return Err(format!("line {} is longer than 8 MiB", self.read + 2));
-        }
-        Ok(())
+    fn seek(&mut self, block: Block) {
+        self.text = self.index.text_from(block, SEEK_STEP_BYTES);
+        self.read = block.line.into();
     }
 
     fn damaged(&self, reason: String) -> FileError {
         FileError::Damaged { path: self.entry.path.clone(), reason }
     }
+}
+
+/// Replaces `line` by the next one. It is empty at the end of the file.
+fn read_line(text: &mut Text, line: &mut Vec<u8>) -> Result<(), String> {
+    line.clear();
+    let read = text.take(LINE_BYTES_MAX).read_until(b'\n', line);
+    if read.map_err(|error| error.to_string())? as u64 == LINE_BYTES_MAX {
+        return Err("a line is longer than 8 MiB".to_owned());
+    }
+    Ok(())
 }
 
 /// Checks that `body` is the file that `entry` names.

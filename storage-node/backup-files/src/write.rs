@@ -12,16 +12,12 @@
 //! An item that has a [`StoredItem::origin`](stator_table::StoredItem::origin) also has `"Origin":"<timestamp>-<Region id>"`.
 //! Since release 0.6, a change also has a `Cause`. Older readers ignore it.
 
-use std::io::Write as _;
-
-use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use stator_table::codec::CodecError;
+use stator_table::codec::{CodecError, decode_attributes};
 use stator_table::codec_json::{attributes_to_json, string};
 use stator_table::version::Version;
 use stator_types::{Cause, Hlc};
 
+use crate::blocks::{BlockWriter, KeyHash};
 use crate::entry::{FileEntry, FinishedFile, sha256};
 
 /// The `Format` of a file of items.
@@ -30,9 +26,6 @@ pub const ITEMS: &str = "stator-items";
 pub const CHANGES: &str = "stator-changes";
 /// The newest version of both.
 pub const LINES_VERSION: u32 = 1;
-
-/// The fastest level of zlib-rs with codes of its own for each block.
-const LEVEL: u32 = 2;
 
 /// A file of items under construction, in memory.
 pub struct ItemFileWriter(Lines);
@@ -54,7 +47,7 @@ impl ItemFileWriter {
         origin: Option<Version>,
         attributes: &[u8],
     ) -> Result<(), CodecError> {
-        self.0.push(hlc, origin, |line| {
+        self.0.push(hlc, origin, None, |line| {
             line.extend_from_slice(b",\"Item\":");
             attributes_to_json(attributes, line)
         })
@@ -110,7 +103,8 @@ impl ChangeFileWriter {
         key: &[u8],
         item: Option<&[u8]>,
     ) -> Result<(), CodecError> {
-        self.0.push(hlc, origin, |line| {
+        let hash = KeyHash::of(&decode_attributes(key)?);
+        self.0.push(hlc, origin, Some(hash), |line| {
             line.extend_from_slice(match cause {
                 Some(Cause::Client) => br#","Cause":"client""#,
                 Some(Cause::Ttl) => br#","Cause":"expiry""#,
@@ -139,7 +133,7 @@ impl ChangeFileWriter {
 }
 
 struct Lines {
-    gzip: GzEncoder<Vec<u8>>,
+    gzip: BlockWriter,
     /// The line that is being written, kept for its memory.
     line: Vec<u8>,
     len_bytes: u64,
@@ -150,25 +144,19 @@ struct Lines {
 
 impl Lines {
     fn new(format: &str, table: &str) -> Self {
-        let mut lines = Self {
-            gzip: GzEncoder::new(Vec::new(), Compression::new(LEVEL)),
-            line: Vec::with_capacity(1024),
-            len_bytes: 0,
-            lines: 0,
-            first: Hlc(u64::MAX),
-            last: Hlc::ZERO,
-        };
         let head = format!("{{\"Format\":\"{format}\",\"Version\":{LINES_VERSION},\"Table\":");
-        lines.line.extend_from_slice(head.as_bytes());
-        string(table, &mut lines.line);
-        lines.end_line();
-        lines
+        let mut line = head.into_bytes();
+        string(table, &mut line);
+        line.extend_from_slice(b"}\n");
+        let (gzip, len_bytes) = (BlockWriter::new(&line), line.len() as u64);
+        Self { gzip, line, len_bytes, lines: 0, first: Hlc(u64::MAX), last: Hlc::ZERO }
     }
 
     fn push(
         &mut self,
         hlc: Hlc,
         origin: Option<Version>,
+        key: Option<KeyHash>,
         rest: impl FnOnce(&mut Vec<u8>) -> Result<(), CodecError>,
     ) -> Result<(), CodecError> {
         self.line.clear();
@@ -178,24 +166,17 @@ impl Lines {
             self.line.extend_from_slice(member.as_bytes());
         }
         rest(&mut self.line)?;
-        self.end_line();
+        self.line.extend_from_slice(b"}\n");
+        self.gzip.push(&self.line, key);
+        self.len_bytes += self.line.len() as u64;
         self.lines += 1;
         self.first = self.first.min(hlc);
         self.last = self.last.max(hlc);
         Ok(())
     }
 
-    fn end_line(&mut self) {
-        self.line.extend_from_slice(b"}\n");
-        let written = self.gzip.write_all(&self.line);
-        assert!(written.is_ok(), "writing into a Vec cannot fail");
-        self.len_bytes += self.line.len() as u64;
-    }
-
     fn finish(self) -> FinishedFile {
         let body = self.gzip.finish();
-        assert!(body.is_ok(), "writing into a Vec cannot fail");
-        let body = Bytes::from(body.unwrap_or_default());
         let entry = FileEntry {
             path: String::new(),
             size_bytes: body.len() as u64,

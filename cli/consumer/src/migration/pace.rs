@@ -73,6 +73,21 @@ impl Pacer {
         }
     }
 
+    /// Reserves the next slot of one unit, and waits for it.
+    ///
+    /// Callers that arrive together start one after the other, and a pause earns no credit. So the requests never come as a burst,
+    /// which would raise the tail latency of the table's other clients.
+    pub async fn wait_for_slot(&self) {
+        let cost = Duration::from_secs_f64(1.0 / self.units_per_second());
+        let slot = {
+            let mut paid_at = self.paid_at.lock();
+            let slot = (*paid_at).max(Instant::now());
+            *paid_at = slot + cost;
+            slot
+        };
+        sleep_until(slot).await;
+    }
+
     /// Counts the units that a request has consumed.
     pub fn charge(&self, units: f64) {
         let cost = Duration::try_from_secs_f64(units / self.units_per_second()).unwrap_or_default();
@@ -107,6 +122,18 @@ mod tests {
         assert_eq!(seconds_for(&pacer, 20).await, 10);
         tokio::time::sleep(Duration::from_secs(3600)).await;
         assert_eq!(seconds_for(&pacer, 20).await, 9);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slots_are_evenly_spaced_also_after_a_pause() {
+        let pacer = Pacer::new(ReadRate::UnitsPerSecond(100), 1);
+        tokio::time::sleep(Duration::from_secs(3600)).await;
+        let began = Instant::now();
+        let start = async |_| {
+            pacer.wait_for_slot().await;
+            began.elapsed().as_millis()
+        };
+        assert_eq!(futures::future::join_all((0..4).map(start)).await, [0, 10, 20, 30]);
     }
 
     #[test]

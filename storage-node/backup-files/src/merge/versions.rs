@@ -4,13 +4,12 @@
 //! Few items change in a period, and this module reads as little as it can of the others:
 //!
 //! 1. It sorts the changes of the period by key, and notes their keys in a Bloom filter.
-//! 2. Of the earlier changes, it keeps only those whose keys the filter has.
-//! 3. It walks through the copy for the items that no change describes at the start. It decompresses only the files that have one.
+//! 2. Of the earlier changes, it decompresses only the blocks with a key that the filter has.
+//! 3. It walks through the copy for the items that no change describes at the start. It decompresses only the blocks that have one.
 
 #[cfg(test)]
 mod tests;
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::slice;
 
 use stator_model::key::{KeySchema, PrimaryKey};
@@ -20,12 +19,13 @@ use stator_types::Hlc;
 
 use super::runs::{Needed, Runs, Version};
 use super::{Row, Scratch, damaged, order};
+use crate::blocks::{Block, KeyHash};
 use crate::entry::{FileEntry, FinishedFile};
 use crate::manifest::PartitionFiles;
 use crate::read::{ChangeLines, FileError, ItemLines, RecordedCause};
 
 /// The size of the Bloom filter. A false positive only costs time, and a million keys give about 3 % of them.
-const FILTER_BITS: u64 = 32 << 20;
+const FILTER_BITS: u32 = 32 << 20;
 
 /// Which versions to list.
 #[derive(Debug, Clone)]
@@ -142,7 +142,8 @@ fn gather<R: Reader>(
     if let Some(key) = &only {
         runs.push(absent(key.clone())).map_err(FileError::from)?;
     }
-    let mut changed = KeyFilter::new();
+    let mut wanted = KeyFilter::new();
+    period.key.iter().for_each(|key| wanted.insert(KeyHash::of(&key.to_item(&period.schema))));
     // Newest first, so that the filter is complete before the first file that ends before the period.
     let mut entries = Vec::from_iter(&files.changes);
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.last));
@@ -150,24 +151,26 @@ fn gather<R: Reader>(
     let mut known = Hlc::ZERO;
     for entry in entries {
         let is_in_period = entry.last > period.since;
-        let is_of_interest = if only.is_some() { entry.last > known } else { !changed.is_empty };
+        let is_of_interest = if only.is_some() { entry.last > known } else { !wanted.is_empty };
         if !is_in_period && !is_of_interest {
             break;
         }
         let FinishedFile { entry, body } = reader.fetch(entry)?;
-        for change in ChangeLines::open(&entry, body)? {
+        let (mut lines, is_whole) =
+            (ChangeLines::open(&entry, body)?, is_in_period && only.is_none());
+        while let Some(change) = lines.next_of(|hash| is_whole || wanted.may_have(hash)) {
             let change = change?;
+            let hash = KeyHash::of(&change.keys);
+            if !(is_whole || wanted.may_have(hash)) || change.hlc > period.cut {
+                continue;
+            }
             let key = period.schema.key_from_map(&change.keys);
             let key = order(&key.map_err(|error| damaged(&entry, &error))?);
-            let is_wanted = match &only {
-                Some(only) => *only == key,
-                None => is_in_period || changed.may_have(&key),
-            };
-            if !is_wanted || change.hlc > period.cut {
+            if only.as_ref().is_some_and(|only| *only != key) {
                 continue;
             }
             if change.hlc > period.since {
-                changed.insert(&key);
+                wanted.insert(hash);
             } else {
                 known = known.max(change.hlc);
             }
@@ -212,18 +215,18 @@ impl KeyFilter {
     }
 
     /// Returns the index of the key's word, and its bit.
-    fn place_of(key: &[u8]) -> (usize, u64) {
-        let bit = BuildHasherDefault::<DefaultHasher>::default().hash_one(key) % FILTER_BITS;
+    fn place_of(key: KeyHash) -> (usize, u64) {
+        let bit = key.0 % FILTER_BITS;
         ((bit / 64) as usize, 1 << (bit % 64))
     }
 
-    fn insert(&mut self, key: &[u8]) {
+    fn insert(&mut self, key: KeyHash) {
         let (index, bit) = Self::place_of(key);
         *self.words.get_mut(index).expect("the hash is within the filter") |= bit;
         self.is_empty = false;
     }
 
-    fn may_have(&self, key: &[u8]) -> bool {
+    fn may_have(&self, key: KeyHash) -> bool {
         let (index, bit) = Self::place_of(key);
         self.words.get(index).is_some_and(|word| word & bit != 0)
     }
@@ -243,6 +246,8 @@ struct OpenFile {
     entry: FileEntry,
     lines: ItemLines,
     key: Vec<u8>,
+    /// A block of the file and its first key, which tells whether the items before it can be skipped.
+    ahead: Option<(Block, Vec<u8>)>,
 }
 
 impl<'a> CopyCursor<'a> {
@@ -260,6 +265,9 @@ impl<'a> CopyCursor<'a> {
                 None => break,
             }
         }
+        if let Some(file) = &mut self.current {
+            file.skip_blocks_before(key, self.schema)?;
+        }
         while let Some(file) = self.current.take_if(|file| file.key.as_slice() < key) {
             self.current = file.advance(self.schema)?;
         }
@@ -275,7 +283,8 @@ impl<'a> CopyCursor<'a> {
         for entry in self.unopened.by_ref() {
             let FinishedFile { entry, body } = reader.fetch(entry)?;
             let lines = ItemLines::open(&entry, body)?;
-            if let Some(file) = (OpenFile { entry, lines, key: Vec::new() }).advance(self.schema)? {
+            let file = OpenFile { entry, lines, key: Vec::new(), ahead: None };
+            if let Some(file) = file.advance(self.schema)? {
                 return Ok(Some(file));
             }
         }
@@ -284,10 +293,28 @@ impl<'a> CopyCursor<'a> {
 }
 
 impl OpenFile {
+    /// Seeks to the last block that begins at or before `key`, unless the file has reached it.
+    fn skip_blocks_before(&mut self, key: &[u8], schema: &KeySchema) -> Result<(), FileError> {
+        loop {
+            if self.ahead.as_ref().is_none_or(|(_, first)| *first <= self.key) {
+                let Some((block, keys)) = self.lines.next_block(schema)? else { return Ok(()) };
+                self.ahead = Some((block, self.order(&keys, schema)?));
+            }
+            match self.ahead.take_if(|(_, first)| first.as_slice() <= key) {
+                Some((block, _)) => self.lines.seek(block),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    fn order(&self, keys: &Item, schema: &KeySchema) -> Result<Vec<u8>, FileError> {
+        Ok(order(&schema.key_from_map(keys).map_err(|error| damaged(&self.entry, &error))?))
+    }
+
     /// Returns the file at its next item, or `None` at its end.
     fn advance(mut self, schema: &KeySchema) -> Result<Option<Self>, FileError> {
         let Some(keys) = self.lines.next_key(schema).transpose()? else { return Ok(None) };
-        let key = order(&schema.key_from_map(&keys).map_err(|error| damaged(&self.entry, &error))?);
+        let key = self.order(&keys, schema)?;
         if key <= self.key {
             return Err(damaged(&self.entry, &"its items are not in order"));
         }

@@ -20,9 +20,9 @@ use super::rows::{ArchivedRow, PositionRow, READER};
 use super::uploads::Waiting;
 
 /// Limits on a change file's uncompressed size and record count. They keep the file to a few MiB of
-/// memory, and the command that removes its records small.
+/// memory, and the command that removes its records small. The index of such a file fits into its gzip header.
 const FILE_SIZE_BYTES_MAX: u64 = 4 << 20;
-const FILE_RECORDS_MAX: usize = 16_384;
+const FILE_RECORDS_MAX: usize = 16_000;
 
 /// A partition with records for the archive.
 #[derive(Debug, Clone)]

@@ -1,4 +1,4 @@
-//! Bulk loading: fills a table with one log entry for each batch of items, bypassing the request path.
+//! Bulk loading: fills a table with log entries of many items each, bypassing the request path.
 //!
 //! Restores and imports gather rows in [`Batches`], each for one partition, and hand them to [`Backups::load`]. The leader of the
 //! partition writes them as any other change: with the entries of local indexes, and with records for global ones. Nobody else writes
@@ -39,8 +39,11 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Backups;
 use super::retry::{Failure, JobError, RetryBudget};
 
-/// The size of the items at which a batch is full. The log writes that in a few milliseconds, which bounds the delay for other tables.
+/// The size of the items at which a batch is full.
 const BATCH_SIZE_BYTES: usize = 1 << 20;
+/// The most bytes of a batch in one log entry: half of the log's smallest window (ADR 0103). A client's write waits for the entries
+/// in flight, so the fair queue could not protect it from a larger one.
+const ENTRY_SIZE_BYTES: usize = 128 << 10;
 /// The size limit for the unfinished batches of all partitions together.
 const GATHERED_SIZE_BYTES: usize = 16 << 20;
 /// The size limit for a batch including its index entries.
@@ -207,7 +210,7 @@ impl Backups {
         let (mut left, mut retry_budget) = (items.as_slice(), RetryBudget::new());
         while !left.is_empty() {
             // Each attempt limits its batch to what the links can currently carry in time.
-            let (limit, mut size_bytes) = (self.cluster.batch_bytes(usize::MAX), 0);
+            let (limit, mut size_bytes) = (self.cluster.batch_bytes(ENTRY_SIZE_BYTES), 0);
             let fits = |item: &&LoadedItem| {
                 size_bytes += item.key.len() + item.attributes.len();
                 size_bytes <= limit

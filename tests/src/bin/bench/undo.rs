@@ -27,8 +27,10 @@ use crate::{Options, machine, scale};
 const RATE: f64 = 1_000.0;
 /// The script ruins one item in so many. The application leaves those items alone.
 const RUINED_ONE_IN: u64 = 100;
-/// The time for the compactions and uploads that the load has left behind.
-const SETTLING: Duration = Duration::from_secs(20);
+/// The time for the compactions that the load has left behind. They would count as the cost of the first command.
+const SETTLING: Duration = Duration::from_secs(150);
+/// The time for the upload of the script's changes.
+const UPLOADING: Duration = Duration::from_secs(10);
 const ALONE: Duration = Duration::from_secs(20);
 
 /// How long some work took, and the application's p99 of writes and of reads meanwhile.
@@ -75,6 +77,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
             stator(&undo, &format!("{ruined} items would be changed"))?;
             stator(&[&undo[..], &["--apply"]].concat(), &format!("{ruined} items changed"))
         })?,
+        measure("nothing, afterwards", &|| wait(ALONE))?,
         measure("a restore", &|| runtime.block_on(restore(&client, before_script)))?,
     ];
     print(items, &rows);
@@ -91,7 +94,7 @@ async fn prepare(node: &Endpoint, items: u64) -> Result<u64> {
     eprintln!("{:.0?}: the items are copied", began.elapsed());
     scale::put_all(node, TABLE, items, item).await?;
     eprintln!("{:.0?}: the items are changed", began.elapsed());
-    tokio::time::sleep(SETTLING / 2).await;
+    tokio::time::sleep(SETTLING).await;
     let before_script = unix_millis(SystemWallClock.now()) / 1_000;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let ruin = async |number| {
@@ -104,7 +107,7 @@ async fn prepare(node: &Endpoint, items: u64) -> Result<u64> {
     };
     let numbers = futures::stream::iter(0..items.div_ceil(RUINED_ONE_IN));
     numbers.map(Ok).try_for_each_concurrent(16, ruin).await?;
-    tokio::time::sleep(SETTLING / 2).await;
+    tokio::time::sleep(UPLOADING).await;
     Ok(before_script)
 }
 
@@ -130,7 +133,7 @@ fn run_stator(
     expected: &str,
 ) -> Result<()> {
     let began = Instant::now();
-    let output = Command::new(options.bin_dir.join("stator"))
+    let output = Command::new(std::path::absolute(options.bin_dir.join("stator"))?)
         .args(["--endpoint", &node.url, "--region=us-east-1"])
         .args(arguments)
         .env("AWS_ACCESS_KEY_ID", root_key().id)
@@ -154,8 +157,10 @@ async fn restore(client: &Client, second: u64) -> Result<()> {
         .map(drop)
 }
 
-fn print(items: u64, rows: &[Row; 4]) {
-    let [alone, .., restore] = rows;
+fn print(items: u64, rows: &[Row; 5]) {
+    let [before, .., after, restore] = rows;
+    // Leftover compactions can only raise a baseline, so the lower one counts.
+    let alone = before.p99_micros.iter().zip(&after.p99_micros).map(|(one, other)| one.min(other));
     println!(
         "Three nodes, {items} items of 1 KB, as many changes since the copy, and {RATE} requests a second, on {}.\n\n\
          | beside the application | seconds | to the restore | p99 of writes, ms, and to alone | p99 of strong reads |\n\
@@ -164,7 +169,7 @@ fn print(items: u64, rows: &[Row; 4]) {
     );
     for Row { name, seconds, p99_micros } in rows {
         print!("| {name} | {seconds:.1} | {:.2} |", seconds / restore.seconds);
-        for (p99, usual) in p99_micros.iter().zip(&alone.p99_micros) {
+        for (p99, usual) in p99_micros.iter().zip(alone.clone()) {
             print!(" {:.1} ({:.1}) |", *p99 as f64 / 1e3, *p99 as f64 / *usual as f64);
         }
         println!();

@@ -1,7 +1,7 @@
 //! The journal of a run: lines of JSON that are only appended. It resumes the run, and takes it back.
 //!
-//! A run syncs the intents of a few writes before it sends them, and then their outcomes. So after a kill,
-//! only the last intents are in doubt. The calls block: the command has nothing else to do meanwhile.
+//! A run syncs the intents of a few writes before it sends them. That sync also covers the outcomes of the writes before. So after a
+//! kill or a power loss, only the last intents are in doubt. The calls block: the command has nothing else to do meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -140,7 +140,7 @@ impl Journal {
             format!("cannot create {}; --journal-dir names another directory", path.display())
         })?;
         let journal = Self::locked(path, file)?;
-        journal.append([&header])?;
+        journal.append_synced(&header)?;
         sync_directory(path)?;
         Ok((journal, State::new(header)))
     }
@@ -153,7 +153,7 @@ impl Journal {
             "the unfinished run in {} was taken back. To begin a new one, delete that file",
             path.display()
         );
-        journal.append([&Record::Resumed])?;
+        journal.append_synced(&Record::Resumed)?;
         Ok(Some((journal, state)))
     }
 
@@ -181,7 +181,7 @@ impl Journal {
     /// Marks the journal at `path` as taken back. That fails while its run is in progress.
     pub(super) fn mark_taken_back(path: &Path) -> Result<()> {
         let (journal, state) = Self::open(path)?.context("the journal is gone")?;
-        if state.is_taken_back { Ok(()) } else { journal.append([&Record::TakenBack]) }
+        if state.is_taken_back { Ok(()) } else { journal.append_synced(&Record::TakenBack) }
     }
 
     fn locked(path: &Path, file: File) -> Result<Self> {
@@ -194,7 +194,13 @@ impl Journal {
         Ok(Self { path: path.to_owned(), file })
     }
 
-    /// Appends lines, and returns when they are on the disk.
+    /// Appends a line, and returns when it is on the disk.
+    fn append_synced(&self, line: &impl Serialize) -> Result<()> {
+        self.append([line])?;
+        self.sync()
+    }
+
+    /// Appends lines. They survive a kill, and after [`Self::sync`] also a power loss.
     pub(super) fn append<'a, T: Serialize + 'a>(
         &self,
         lines: impl IntoIterator<Item = &'a T>,
@@ -204,12 +210,21 @@ impl Journal {
             serde_json::to_writer(&mut bytes, line)?;
             bytes.push(b'\n');
         }
-        let written = (&self.file).write_all(&bytes).and_then(|()| self.file.sync_data());
-        written.with_context(|| format!("cannot write {}", self.path.display()))
+        (&self.file).write_all(&bytes).with_context(|| self.cannot_write())
+    }
+
+    /// Returns when all lines are on the disk.
+    pub(super) fn sync(&self) -> Result<()> {
+        self.file.sync_data().with_context(|| self.cannot_write())
+    }
+
+    fn cannot_write(&self) -> String {
+        format!("cannot write {}", self.path.display())
     }
 
     /// Copies the conflicts into a file of their own, and gives both files a name that begins with `name`.
     pub(super) fn close(self, name: &str) -> Result<Files> {
+        self.sync()?;
         let paths = |number: u32| {
             let suffix = if number == 1 { String::new() } else { format!("-{number}") };
             ["journal", "conflicts.jsonl"]

@@ -107,6 +107,7 @@ impl<'a> Run<'a> {
             let mut outdated = BTreeSet::new();
             for intents in writes.chunks(WRITES_IN_FLIGHT) {
                 self.record(&Vec::from_iter(intents.iter().cloned().map(Record::Intent)))?;
+                self.journal.sync()?;
                 let (outcomes, not_written) = self.send(intents.to_vec(), false).await?;
                 self.record(&outcomes)?;
                 outdated.extend(not_written);

@@ -164,9 +164,8 @@ impl<'a> Writer<'a> {
         let body = bytes::Bytes::from(request.to_string());
         let mut attempts = Attempts::of(call, was_sent.into());
         let mut is_in_doubt = was_sent;
-        self.writes.wait().await;
-        // The first unit is paid ahead, so that the writes that begin together do not all pass at once.
-        self.writes.charge(1.0);
+        // The slot pays for the first unit.
+        self.writes.wait_for_slot().await;
         let mut retries = Retries::new(RetryPolicy::Long);
         loop {
             let error = match self.client.attempt(operation, body.clone(), &mut attempts).await {

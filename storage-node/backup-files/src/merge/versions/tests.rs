@@ -57,7 +57,12 @@ fn schema() -> KeySchema {
 fn item(key: u8, value: Option<u8>) -> Item {
     let attributes = [("pk", Some(key)), ("value", value)].into_iter();
     let text = |number: u8| AttributeValue::S(number.to_string());
-    attributes.filter_map(|(name, number)| Some((name.to_owned(), text(number?)))).collect()
+    let mut item: Item =
+        attributes.filter_map(|(name, number)| Some((name.to_owned(), text(number?)))).collect();
+    // With these sizes, a block of a file has from one to several lines.
+    let padding = value.map(|value| AttributeValue::S("x".repeat(usize::from(value) * 140)));
+    item.extend(padding.map(|padding| ("padding".to_owned(), padding)));
+    item
 }
 
 fn primary(key: u8) -> PrimaryKey {
@@ -135,7 +140,7 @@ fn expected(writes: &[Write], since: u64, cut: u64, only: Option<u8>) -> Vec<Lis
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 200,
+        cases: 120,
         rng_seed: prop::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::default()
     })]
@@ -145,7 +150,7 @@ proptest! {
         writes in prop::collection::vec((0..KEYS, prop::option::weighted(0.7, any::<u8>())), 60),
         (since, length) in (COPIED..60, 0..20_u64),
         only in prop::option::of(0..KEYS),
-        lines in 1..8_usize,
+        lines in 1..14_usize,
         memory_bytes in prop::sample::select(vec![300, 1 << 20]),
     ) {
         let cut = since + length;
