@@ -1,4 +1,4 @@
-"""Reads an existing table through the cache, and shows which answers are current and which can be old.
+"""Reads an existing table through the cache, and shows when the cache sees a write.
 
 The application changes only its endpoint: AWS_ENDPOINT_URL names the cache. The argument names the store behind it,
 where this program plays an older application that still writes to the table directly.
@@ -6,6 +6,7 @@ where this program plays an older application that still writes to the table dir
 
 import argparse
 import sys
+import time
 import uuid
 from typing import Any
 
@@ -34,7 +35,7 @@ def query(client: BaseClient, product: str) -> str:
 def describe(answer: dict[str, Any], items: list[dict[str, Any]]) -> str:
     served = answer["ResponseMetadata"]["HTTPHeaders"].get("x-stator-cache")
     if served is None:
-        sys.exit("AWS_ENDPOINT_URL is not a cache. Start one with: dax-proxy dev --fresh-queries --upstream STORE")
+        sys.exit("AWS_ENDPOINT_URL is not a cache. Start one with: dax-proxy dev --coherent --upstream STORE")
     return f"{served}, price {items[0]['price']['N']}" if items else f"{served}, no item"
 
 
@@ -52,12 +53,13 @@ def main() -> None:
     print(f"  Query: {query(cache, product)}")
 
     set_price(cache, product, 20)
-    print("A write through the cache sets 20. It updates the cached item. With --fresh-queries, a Query sees it too.")
+    print("A write through the cache sets 20. It updates the cached item. With --coherent, a Query sees it too.")
     print(f"  GetItem: {get(cache, product)}")
     print(f"  Query: {query(cache, product)}")
 
     set_price(store, product, 30)
-    print("A write past the cache sets 30. The cached item stays for up to five minutes, unless the cache is coherent.")
+    print("A write past the cache sets 30. A coherent cache shows it within a second, another within five minutes.")
+    time.sleep(1)
     print(f"  GetItem: {get(cache, product)}")
     print(f"  GetItem with ConsistentRead: {get(cache, product, consistent=True)}")
 

@@ -14,7 +14,7 @@ mod view;
 pub(crate) use self::audit::Auditor;
 pub(crate) use self::clearances::{Clearances, Validity};
 pub(crate) use self::follower::{
-    SnapshotFollower, may_have_snapshot, wait_until_upstream_encrypts,
+    SnapshotFollower, is_amazon, may_have_snapshot, means_absent, wait_until_upstream_encrypts,
 };
 pub(crate) use self::gate::Gate;
 pub(crate) use self::grants::Grant;

@@ -4,6 +4,7 @@
 //! pages, and [`stator_dax_upstream`] sends requests to the upstream. `operations` takes each request through these steps.
 //! [`stator_dax_codec`] has the pure codecs of the two protocols. [`stator_dax_cache`] says what a hit may show,
 //! [`stator_dax_cluster`] extends that to several nodes, and `sidecar` says what of it holds for a cache in a pod.
+//! `coherence` follows the writes that bypass the cache.
 //!
 //! # The walk of one GetItem
 //!
@@ -23,6 +24,7 @@ mod attribute_lists;
 mod clients;
 #[cfg(test)]
 mod cluster_model_test;
+mod coherence;
 pub mod config;
 pub mod identity;
 pub mod invalidate;
@@ -32,4 +34,3 @@ mod node;
 mod operations;
 pub mod run;
 mod sidecar;
-mod stream_invalidation;

@@ -85,6 +85,13 @@ impl Collector for SidecarCollector {
             "1 while the sidecar may serve hits: for a second after it has heard from its cluster",
             None,
             i64::from(self.0.may_hit(Instant::now())),
+        )?;
+        encode_gauge(
+            &mut encoder,
+            "sidecar_paused_tables",
+            "Tables of which this sidecar serves no hits, because its cluster has paused them",
+            None,
+            i64::try_from(self.0.paused_tables()).unwrap_or(i64::MAX),
         )
     }
 }
@@ -105,6 +112,11 @@ fn encode_gauge(
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OperationLabel {
     operation: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct CauseLabel {
+    cause: &'static str,
 }
 
 /// Tables with series of their own. All later ones share the label `*`, which is not a valid table name.
@@ -138,6 +150,7 @@ pub(crate) struct Metrics {
     pub(crate) changes_seen: Counter,
     pub(crate) changes_dropped: Counter,
     pub(crate) streams_lost: Counter,
+    paused_tables: Family<CauseLabel, Gauge>,
     pub(crate) feed_requests: Counter,
     pub(crate) told_changes: Counter,
     pub(crate) passed_signed: Counter,
@@ -188,20 +201,24 @@ impl Metrics {
             fills: registry
                 .create("item_cache_fills", "Requests to the upstream that fill the item cache"),
             changes_seen: registry
-                .create("coherence_changes", "Records of streams that the coherent mode has read"),
+                .create("coherence_changes", "Changes of items that the coherent mode has read"),
             changes_dropped: registry.create(
                 "coherence_drops",
                 "Items that the coherent mode invalidated because another writer changed them",
             ),
             streams_lost: registry.create(
                 "coherence_streams_lost",
-                "Failed reads of a stream while hits of its table were suspended",
+                "Failed reads of the change feed or of a stream",
+            ),
+            paused_tables: registry.create(
+                "coherence_paused_tables",
+                "Tables that have had no hits for five seconds because their changes are not known, by cause",
             ),
             feed_requests: registry
                 .create("followed", "Polls for changes from sidecars that this node answered"),
             told_changes: registry.create(
                 "sidecar_changes",
-                "Invalidations that this sidecar applied; it applies each change twice",
+                "Invalidations that this sidecar applied; it applies each change several times",
             ),
             passed_signed: registry.create(
                 "sidecar_passed",
@@ -251,6 +268,11 @@ impl Metrics {
             item_units_saved: saved("item"),
             page_units_saved: saved("query"),
         }
+    }
+
+    pub(crate) fn set_paused_tables(&self, cause: &'static str, count: usize) {
+        let count = i64::try_from(count).unwrap_or(i64::MAX);
+        self.paused_tables.get_or_create(&CauseLabel { cause }).set(count);
     }
 
     pub(crate) fn count_request(&self, operation: Operation) {

@@ -55,9 +55,9 @@ use self::limits::Need;
 pub(crate) use self::table_settings::TableSettings;
 pub use self::table_settings::TableTtls;
 use crate::access::{Auditor, Policies};
+use crate::coherence::Coherence;
 use crate::metrics::Metrics;
 use crate::mode::Mode;
-use crate::stream_invalidation::StreamInvalidation;
 
 /// The caches, and everything that the operations need beside them.
 pub(crate) struct Proxy {
@@ -68,7 +68,7 @@ pub(crate) struct Proxy {
     pub(crate) queries: Option<Arc<QueryCache<Failure>>>,
     pub(crate) metrics: Arc<Metrics>,
     /// Only with `--coherent`.
-    pub(crate) stream_invalidation: Option<Arc<StreamInvalidation>>,
+    pub(crate) coherence: Option<Arc<Coherence>>,
     pub(crate) mode: Mode,
     /// Whether fills read consistently: see [`stator_dax_cache`].
     pub(crate) strong_fills: bool,
@@ -241,6 +241,9 @@ impl Proxy {
     ) -> Result<Arc<Table>, TableError> {
         let table = self.tables.get(name, now).await?;
         self.use_table(&table);
+        if let Some(coherence) = &self.coherence {
+            coherence.await_first_mark(&table).await;
+        }
         Ok(table)
     }
 

@@ -187,6 +187,7 @@ impl Running {
             policies,
             upstream,
             cluster: cluster.clone(),
+            coherence: caches.coherence.clone(),
             credentials: credentials.store(),
             lease_table_denied: base.metrics.lease_table_denied.clone(),
         };

@@ -17,7 +17,9 @@
 //!
 //! A node reports a change when its own cache changes. The other nodes follow within their lease, in a second at most.
 //! Until then, one of them may answer the sidecar's read with the old item. So the sidecar drops each changed entry
-//! twice: at once, and again when every node must know of the change.
+//! at once, after a tenth of a second, and then each second until every node must know of the change.
+//!
+//! A coherent node also names the tables without a progress mark. The sidecar keeps their entries, and serves none.
 //!
 //! The feed has only a hash of each item. So a sidecar that already holds the new item keeps it. With an issued
 //! key, it gets only the changes of items that it may read whole, and serves only those: see [`permits`].
@@ -31,8 +33,8 @@ mod pod_keys;
 pub(crate) use self::feed::Feed;
 pub(crate) use self::feed_reader::FeedReader;
 pub(crate) use self::message::{
-    ENCRYPTED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedRequest, Image, Invalidation, Permit,
-    SNAPSHOT_HEADER, Scope, TABLE_NAMES_BYTES_MAX,
+    ENCRYPTED_HEADER, FED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedRequest, Image,
+    Invalidation, PAUSED_HEADER, Permit, SNAPSHOT_HEADER, Scope, TABLE_NAMES_BYTES_MAX,
 };
 pub(crate) use self::permits::Read;
 pub(crate) use self::pod_keys::PodKeys;

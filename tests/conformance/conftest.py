@@ -165,7 +165,7 @@ def cluster(request, tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def cache(node, tmp_path_factory):
-    with DaxProxy("dev", tmp_path_factory.mktemp("cache"), node) as running:
+    with DaxProxy("dev", tmp_path_factory.mktemp("cache"), node, "--coherent") as running:
         yield running.url
 
 
@@ -215,9 +215,18 @@ def local_settings(request):
 
 
 @pytest.fixture
-def hit_units(request):
-    """Units of an eventually consistent read of an item just written: a hit of the cache costs none."""
+def hit_units(request, client, hash_table, sorted_table):
+    """Units of an eventually consistent read of an item just written: a hit of the cache costs none.
+
+    A coherent cache has no hits of a table until it follows the table's changes, so this waits for a hit of another key.
+    """
     through_cache = request.node.callspec.params["endpoint"] == "cache"
+    other, deadline = {"S": "hit-units"}, time.monotonic() + 60
+    for table, key in ((hash_table, {"pk": other}), (sorted_table, {"pk": other, "sk": other})):
+        read = {"TableName": table, "Key": key, "ReturnConsumedCapacity": "TOTAL"}
+        while through_cache and client.get_item(**read)["ConsumedCapacity"]["CapacityUnits"]:
+            assert time.monotonic() < deadline, f"no hit of {table}"
+            time.sleep(0.05)
     return lambda units: 0.0 if through_cache else units
 
 

@@ -1,14 +1,11 @@
 """Secondary indexes on the data path."""
 
-import itertools
 import time
 import uuid
 
 import pytest
 
 SECONDS = 60
-# A cache answers a question that was asked before from memory, so each has a limit of its own.
-LIMITS = itertools.count(100_000)
 CONSISTENT_GSI = "Consistent reads are not supported on global secondary indexes"
 
 
@@ -91,7 +88,6 @@ def eventually(condition, what):
 
 def query_all(client, **parameters):
     """All pages of a Query."""
-    parameters.setdefault("Limit", next(LIMITS))
     items, start = [], {}
     while True:
         answer = client.query(**parameters, **start)
@@ -102,7 +98,6 @@ def query_all(client, **parameters):
 
 
 def scan_all(client, **parameters):
-    parameters.setdefault("Limit", next(LIMITS))
     items, start = [], {}
     while True:
         answer = client.scan(**parameters, **start)
@@ -214,7 +209,7 @@ def test_unprojected_attributes_are_fetched_and_charged_item_by_item(client, loc
         "LocalSecondaryIndexes": {"by-n": {"CapacityUnits": 1.0}},
     }
     # The replica that answers an eventually consistent read may not have the last item yet.
-    seen = lambda: local_query(client, local_items, pk, "with-x", ConsistentRead=False, Limit=next(LIMITS))["Count"]
+    seen = lambda: local_query(client, local_items, pk, "with-x", ConsistentRead=False)["Count"]
     eventually(lambda: seen() == 6, "all items on the replica")
     named = local_query(
         client,
@@ -490,7 +485,6 @@ def test_keys_of_several_attributes(client, global_table, pk, invalid):
             IndexName="several",
             KeyConditionExpression=condition,
             ExpressionAttributeValues=used,
-            Limit=next(LIMITS),
         )
         return sks(answer)
 
@@ -555,6 +549,8 @@ def test_capacity_of_a_global_index(client, global_table, pk):
         IndexName="by-g",
         KeyConditionExpression="g = :g",
         ExpressionAttributeValues={":g": {"S": value}},
+        # Without a limit this would repeat the query above. A cache may have that page, and a hit costs nothing.
+        Limit=10,
         ReturnConsumedCapacity="INDEXES",
     )
     assert read["ConsumedCapacity"] == {

@@ -489,7 +489,7 @@ def test_an_incremental_export_reaches_across_the_changes(world, tables, object_
     assert sorted(found) == [(sk, old.get(sk), new.get(sk)) for sk in sorted(old | new)]
 
 
-def test_a_coherent_cache_follows_the_children_of_a_shard(world, tables, tmp_path):
+def test_a_coherent_cache_follows_partitions_that_split(world, tables, tmp_path):
     if world.cluster:
         pytest.skip("tested in front of one node")
     keys = [key(item(pk)) for pk in range(150)]
@@ -504,7 +504,7 @@ def test_a_coherent_cache_follows_the_children_of_a_shard(world, tables, tmp_pat
             return are_hits and [answer["Item"] for answer in answers] == expected
 
         until("the first items cached", lambda: hits(keys[::5]))
-        # Entries live for five minutes, so only the stream can tell the cache of these writes.
+        # Entries have no TTL, so only the change feed can tell the cache of these writes.
         for version in (1, 2):
             items = [item(pk, v=version) for pk in range(150)]
             fill(world.client, table, items)

@@ -170,12 +170,8 @@ def test_a_table_that_was_deleted_and_made_again(world):
     seen("a put into it", lambda: get(world, name, 1)[0] == "2")
 
 
-def test_a_table_without_a_stream_is_cached_as_ever(world):
-    table = make_table(world, None)
-    put(world.cached, table, 5, 1)
-    put(world.direct, table, 5, 2)
-    time.sleep(1.5)
-    assert get(world, table, 5) == ("1", "hit")
+def test_a_table_needs_no_stream(world):
+    is_followed(world, make_table(world, None))
 
 
 def test_records_are_counted(world, table):

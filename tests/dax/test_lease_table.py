@@ -1,9 +1,11 @@
 """Three coherent cache nodes that elect their primary through the store, whose first address refuses connections."""
 
 import contextlib
+import itertools
 import json
 import pathlib
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -19,6 +21,7 @@ pytestmark = pytest.mark.extended
 
 LEASES = "cache-leases"
 KEY = {"pk": {"S": "a"}}
+MARK_SECONDS = 1
 
 
 @pytest.fixture(scope="module")
@@ -62,22 +65,6 @@ def values(caches: list[Cache], table: str) -> list[tuple[str, str]]:
     return [(answer["Item"]["v"]["S"], outcome(answer)) for answer in answers]
 
 
-def cached_batch(caches: list[Cache], primary: Cache, table: str) -> list[dict[str, dict[str, str]]]:
-    """Writes items whose entries outlive their stream records. A record that overtakes the answer drops its entry."""
-
-    def counts(name: str) -> list[float]:
-        return [cache.metric(f"coherence_{name}_total") for cache in caches]
-
-    for attempt in range(10):
-        keys = [{"pk": {"S": f"{attempt}-{number}"}} for number in range(25)]
-        goal, drops = sum(counts("changes")) + len(keys) * len(caches), counts("drops")
-        primary.client.batch_write_item(RequestItems={table: [{"PutRequest": {"Item": key}} for key in keys]})
-        until("the batch's records", lambda goal=goal: sum(counts("changes")) >= goal)
-        if counts("drops") == drops:
-            return keys
-    pytest.fail("every batch was dropped by its own records")
-
-
 def test_clients_cannot_write_the_lease_through_the_cache(caches: list[Cache]) -> None:
     client = primary_of(caches).client
     arn = client.describe_table(TableName=LEASES)["Table"]["TableArn"]
@@ -97,22 +84,39 @@ def test_clients_cannot_write_the_lease_through_the_cache(caches: list[Cache]) -
 def test_an_invalidation_reaches_every_node(caches: list[Cache], direct: BaseClient) -> None:
     primary, table = primary_of(caches), conformance.create_table(direct)
     replica = next(cache for cache in caches if cache is not primary)
-    for value, flags in [("2", ["--key", '{"pk":{"S":"a"}}']), ("3", [])]:
-        primary.client.put_item(TableName=table, Item={**KEY, "v": {"S": "1"}})
-        direct.put_item(TableName=table, Item={**KEY, "v": {"S": value}})
+    primary.client.put_item(TableName=table, Item={**KEY, "v": {"S": "1"}})
+    for flags, cache in itertools.product([["--key", '{"pk":{"S":"a"}}'], []], caches):
+        until("hits", lambda: values(caches, table) == [("1", "hit")] * 3)
         assert invalidate(replica.url, table, *flags).returncode == 0
-        assert [read for read, _ in values(caches, table)] == [value] * 3
+        assert values([cache], table) == [("1", "miss")]
 
 
 def test_entries_outlive_a_rolling_restart_and_a_killed_primary(caches: list[Cache], direct: BaseClient) -> None:
-    table = conformance.create_table(direct, StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"})
+    index = {"IndexName": "by-v", "KeySchema": [{"AttributeName": "v", "KeyType": "HASH"}]}
+    indexes = [index | {"Projection": {"ProjectionType": "ALL"}}]
+    attribute = {"AttributeName": "v", "AttributeType": "S"}
+    table = conformance.create_table(direct, extra=[attribute], GlobalSecondaryIndexes=indexes)
     primary = primary_of(caches)
+
+    def pages(value: str) -> list[tuple[int, str]]:
+        condition = {"KeyConditionExpression": "v = :v", "ExpressionAttributeValues": {":v": {"S": value}}}
+        answers = [cache.client.query(TableName=table, IndexName="by-v", **condition) for cache in caches]
+        return [(answer["Count"], outcome(answer)) for answer in answers]
+
+    def batches() -> list[str]:
+        return [outcome(cache.client.batch_get_item(RequestItems={table: {"Keys": keys}})) for cache in caches]
+
     direct.put_item(TableName=table, Item={**KEY, "v": {"S": "0"}})
     values(caches, table)
-    # When this change shows, the stream is read.
     direct.put_item(TableName=table, Item={**KEY, "v": {"S": "1"}})
     until("a change past the cache", lambda: values(caches, table) == [("1", "hit")] * 3)
-    keys = cached_batch(caches, primary, table)
+    until("an index page", lambda: pages("2") == [(0, "hit")] * 3)
+    keys = [{"pk": {"S": str(number)}} for number in range(25)]
+    primary.client.batch_write_item(RequestItems={table: [{"PutRequest": {"Item": key}} for key in keys]})
+    # A new primary drops the entries that have changed after its position in the feed, which is at most a mark old.
+    time.sleep(MARK_SECONDS)
+    # For two seconds after the invalidation of a table, as in the last test, a replica stores no write.
+    until("the batch on every node", lambda: batches() == ["hit"] * 3)
 
     for cache, how in [*((cache, signal.SIGTERM) for cache in caches), (None, signal.SIGKILL)]:
         wait_for_vouchers(direct)
@@ -120,9 +124,9 @@ def test_entries_outlive_a_rolling_restart_and_a_killed_primary(caches: list[Cac
         stopped.end(how)
         primary_of([other for other in caches if other is not stopped])
         stopped.start()
-        until("its stream", lambda stopped=stopped: "reading the stream" in stopped.log.read_text())
-    until("hits of the table", lambda: values(caches, table) == [("1", "hit")] * 3)
-    for cache in caches:
-        assert outcome(cache.client.batch_get_item(RequestItems={table: {"Keys": keys}})) == "hit", cache.name
+        until("hits of the table", lambda: values(caches, table) == [("1", "hit")] * 3)
+    assert batches() == ["hit"] * 3
+    assert pages("2") == [(0, "hit")] * 3
     direct.put_item(TableName=table, Item={**KEY, "v": {"S": "2"}})
     until("a change after the restarts", lambda: values(caches, table) == [("2", "hit")] * 3)
+    until("a change of the index", lambda: pages("2") == [(1, "hit")] * 3)

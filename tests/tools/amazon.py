@@ -165,7 +165,8 @@ def amazon_before(node: str, shape: Shape | None = None) -> Iterator[Amazon]:
             # A worker can be killed in the middle of a request.
             if len(body) < length:
                 raise ConnectionResetError
-            status, answer = amazon.answer({name.lower(): value for name, value in self.headers.items()}, body)
+            headers = {name.lower(): value for name, value in self.headers.items()}
+            status, answer = amazon.answer(headers, body) if self.path == "/" else (404, b"")
             self.send_response(status)
             self.send_header("Content-Length", str(len(answer)))
             self.end_headers()

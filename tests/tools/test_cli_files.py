@@ -13,6 +13,7 @@ import pytest
 from botocore.client import BaseClient
 from cli_support import DEADLINE_SECONDS, Stator, eventually
 from conftest import conformance
+from harness import DaxProxy
 
 ITEM = {
     "pk": {"S": "1"},
@@ -143,12 +144,13 @@ def test_an_export_is_quoted_for_its_reader(
     assert drained(api, table) == [item]
 
 
-def test_an_export_through_the_cache_has_every_acknowledged_write(cache: str, table: str) -> None:
-    cached = Stator("--endpoint", cache)
-    assert cached("export", table, "--eventual").err == "0 items exported\n"
-    cached("put", table, "pk=a")
-    assert cached("export", table, "--eventual").err == "0 items exported\n", "the cache has the pages of the scan"
-    assert cached("export", table).err == "1 item exported\n"
+def test_an_export_through_a_stale_cache_has_every_acknowledged_write(node: str, table: str, tmp_path: Path) -> None:
+    with DaxProxy("dev", tmp_path / "cache", node, data=None) as cache:
+        cached = Stator("--endpoint", cache.url)
+        assert cached("export", table, "--eventual").err == "0 items exported\n"
+        cached("put", table, "pk=a")
+        assert cached("export", table, "--eventual").err == "0 items exported\n", "the cache has the pages of the scan"
+        assert cached("export", table).err == "1 item exported\n"
 
 
 def test_the_reason_for_an_unreadable_file_is_printed_once(stator: Stator, table: str, tmp_path: Path) -> None:

@@ -160,8 +160,8 @@ PRINTED = {
     "large_values": ["in the item\nreport is read back unchanged: True", "object\nphoto is read back unchanged: True"],
     "cache_in_front": [
         "GetItem: miss, price 10\n  GetItem: hit, price 10\n  Query: miss, price 10\n",
-        "GetItem: hit, price 20\n  Query: hit, price 10\n",
-        "GetItem: hit, price 20\n  GetItem with ConsistentRead: bypass, price 30\n",
+        "GetItem: hit, price 20\n  Query: miss, price 20\n",
+        "GetItem: miss, price 30\n  GetItem with ConsistentRead: bypass, price 30\n",
     ],
 }
 PROGRAMS = [*PRINTED, "stream_reader", "move_from_dynamodb_local"]
@@ -191,10 +191,11 @@ def test_without_an_endpoint_an_example_calls_nobody(run, name):
         assert not select.select([proxy], [], [], 0)[0]
 
 
-def test_with_fresh_queries_the_cache_example_sees_its_write(run, node, tmp_path):
-    with DaxProxy("dev", tmp_path / "cache", node, "--fresh-queries", data=None) as cache:
+def test_the_cache_example_shows_stale_answers_without_the_coherent_mode(run, node, tmp_path):
+    with DaxProxy("dev", tmp_path / "cache", node, data=None) as cache:
         printed = run("cache_in_front", cache.url, node)
-    assert "GetItem: hit, price 20\n  Query: miss, price 20\n" in printed
+    assert "GetItem: hit, price 20\n  Query: hit, price 10\n" in printed
+    assert "GetItem: hit, price 20\n  GetItem with ConsistentRead: bypass, price 30\n" in printed
 
 
 def test_the_cache_example_notices_that_there_is_no_cache(run, node):

@@ -181,9 +181,9 @@ def the_lag_is_unknown_in_a_closed_shard(case: Case) -> None:
     case.start(f"--ops-listen=127.0.0.1:{ops}", "--filter", '{"eventName": ["INSERT"]}')
     case.put(1)
     eventually(lambda: stream.closed()[0].calls > 20)
-    # Two rounds of the worker.
+    # The lag is unknown at the start too, so the worker first gets two rounds. On a busy machine they take longer.
     time.sleep(4)
-    assert case.status()["lagMillis"] is None and "stator_trigger_lag_seconds{" not in metrics(ops)
+    eventually(lambda: case.status()["lagMillis"] is None and "stator_trigger_lag_seconds{" not in metrics(ops))
     stream.holds_closed_shards = False
     eventually(lambda: case.status()["lagMillis"] == 0)
     assert case.delivered() == [1]

@@ -21,7 +21,6 @@ mod progress;
 mod shards;
 mod standby;
 mod status;
-mod streams;
 mod succession;
 #[cfg(test)]
 mod tests;
@@ -37,8 +36,8 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
-use stator_client::Client;
+pub use stator_client::streams::Record;
+use stator_client::{Client, streams};
 use stator_kit::task::TaskOwner;
 use tokio_util::sync::CancellationToken;
 
@@ -150,21 +149,6 @@ pub enum Ended {
     StreamEnded,
     /// The checkpoints belong to another stream. [`select_stream`] returns it.
     OtherStream,
-}
-
-/// One record of a stream.
-#[derive(Clone, Debug)]
-pub struct Record {
-    /// The record's position in its shard: a decimal number that grows.
-    pub sequence_number: String,
-    /// `ApproximateCreationDateTime`.
-    pub created: Timestamp,
-    /// The same time in microseconds, if the endpoint tells it.
-    pub exact_time: Option<Timestamp>,
-    /// The member `dynamodb.Keys`.
-    pub keys: Box<RawValue>,
-    /// The whole record, as GetRecords sent it.
-    pub json: Box<RawValue>,
 }
 
 /// A shard that this worker holds.

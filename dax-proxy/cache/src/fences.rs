@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use stator_change_feed::Version;
+
 use super::key::CacheKey;
 
 /// The keys with a fill or a write in flight.
@@ -28,6 +30,10 @@ struct KeyState<F> {
     writes: u32,
     /// Whether two writes have overlapped since the last moment without a write in flight.
     overlapped: bool,
+    /// The epoch that began when the last write without a version ended.
+    unordered: u64,
+    /// The greatest version among the writes that have ended, and the changes that the feed has reported.
+    newest: Option<Version>,
     /// Fills in flight, with or without other readers. They keep this state, and so the epoch, alive.
     fills: u32,
     /// The one fill that readers may join.
@@ -62,11 +68,18 @@ pub struct FillFence {
     clean: bool,
 }
 
+/// The moment at which a write began.
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct WriteFence {
+    epoch: u64,
+}
+
 /// How a write has ended, as far as the cache knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteEnd {
-    /// The upstream has confirmed the write.
-    Acknowledged,
+    /// The upstream has confirmed the write, perhaps with the version of the change.
+    Acknowledged(Option<Version>),
     /// The upstream has refused it and surely written nothing.
     NotExecuted,
     /// Nobody knows.
@@ -82,6 +95,31 @@ pub enum WriteVerdict {
     Drop,
     /// Leaves the entry, which is still right.
     Leave,
+}
+
+impl<F> KeyState<F> {
+    /// Returns the verdict on a write that has just ended (rules 3 and 4), and notes the write for those still in flight.
+    fn judge(&mut self, fence: WriteFence, end: WriteEnd) -> WriteVerdict {
+        match end {
+            WriteEnd::NotExecuted => WriteVerdict::Leave,
+            WriteEnd::Acknowledged(version @ Some(_)) => {
+                self.newest = self.newest.max(version);
+                if self.unordered > fence.epoch {
+                    WriteVerdict::Drop
+                } else if version < self.newest {
+                    // The later change has already replaced or dropped the entry.
+                    WriteVerdict::Leave
+                } else {
+                    WriteVerdict::Store
+                }
+            }
+            WriteEnd::Acknowledged(None) | WriteEnd::Unknown => {
+                self.unordered = self.epoch;
+                let is_alone = end != WriteEnd::Unknown && !self.overlapped;
+                if is_alone { WriteVerdict::Store } else { WriteVerdict::Drop }
+            }
+        }
+    }
 }
 
 impl<F> Default for Fences<F> {
@@ -134,7 +172,7 @@ impl<F: Clone> Fences<F> {
     }
 
     /// Notes that a write of `key` begins. Fills in flight then store nothing, and no reader joins them.
-    pub fn begin_write(&mut self, key: &CacheKey) {
+    pub fn begin_write(&mut self, key: &CacheKey) -> WriteFence {
         let epoch = self.number();
         #[cfg(test)]
         let keep_door = self.planted_bug == Some(PlantedBug::ReadersJoinAcrossAWrite);
@@ -147,10 +185,11 @@ impl<F: Clone> Fences<F> {
         if !keep_door {
             state.joinable = None;
         }
+        WriteFence { epoch }
     }
 
     /// Notes that a write of `key` has ended, and returns what the cache does with the entry.
-    pub fn end_write(&mut self, key: &CacheKey, end: WriteEnd) -> WriteVerdict {
+    pub fn end_write(&mut self, key: &CacheKey, fence: WriteFence, end: WriteEnd) -> WriteVerdict {
         let epoch = self.number();
         #[cfg(test)]
         let keep_door = self.planted_bug == Some(PlantedBug::ReadersJoinAcrossAWrite);
@@ -164,7 +203,7 @@ impl<F: Clone> Fences<F> {
         if !keep_door {
             state.joinable = None;
         }
-        let overlapped = state.overlapped;
+        let verdict = state.judge(fence, end);
         state.writes = state.writes.saturating_sub(1);
         if state.writes == 0 {
             state.overlapped = false;
@@ -172,7 +211,9 @@ impl<F: Clone> Fences<F> {
         self.forget_if_idle(key);
         #[cfg(test)]
         match self.planted_bug {
-            Some(PlantedBug::OverlappingWriteIsStored) if end == WriteEnd::Acknowledged => {
+            Some(PlantedBug::OverlappingWriteIsStored)
+                if matches!(end, WriteEnd::Acknowledged(_)) =>
+            {
                 return WriteVerdict::Store;
             }
             Some(PlantedBug::UnknownWriteLeavesTheEntry) if end == WriteEnd::Unknown => {
@@ -180,12 +221,7 @@ impl<F: Clone> Fences<F> {
             }
             _ => {}
         }
-        match end {
-            WriteEnd::NotExecuted => WriteVerdict::Leave,
-            WriteEnd::Unknown => WriteVerdict::Drop,
-            WriteEnd::Acknowledged if overlapped => WriteVerdict::Drop,
-            WriteEnd::Acknowledged => WriteVerdict::Store,
-        }
+        verdict
     }
 
     /// Whether a write of `key` is in flight.
@@ -214,6 +250,8 @@ impl<F: Clone> Fences<F> {
             epoch: 0,
             writes: 0,
             overlapped: false,
+            unordered: 0,
+            newest: None,
             fills: 0,
             joinable: None,
         })
@@ -287,8 +325,11 @@ mod tests {
     fn a_fill_that_began_before_a_write_is_not_stored() {
         let mut fences = Fences::default();
         let fence = lead(&mut fences);
-        fences.begin_write(&key());
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Store);
+        let write = fences.begin_write(&key());
+        assert_eq!(
+            fences.end_write(&key(), write, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Store
+        );
         assert!(!fences.end_fill(&key(), fence));
         assert!(fences.is_empty());
     }
@@ -296,10 +337,13 @@ mod tests {
     #[test]
     fn a_fill_that_began_during_a_write_is_not_stored() {
         let mut fences = Fences::default();
-        fences.begin_write(&key());
+        let write = fences.begin_write(&key());
         let fence = lead(&mut fences);
         assert!(!fences.end_fill(&key(), fence));
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Store);
+        assert_eq!(
+            fences.end_write(&key(), write, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Store
+        );
         assert!(fences.is_empty());
     }
 
@@ -307,9 +351,12 @@ mod tests {
     fn a_reader_after_the_begin_or_the_end_of_a_write_starts_its_own_fill() {
         let mut fences = Fences::default();
         let first = lead(&mut fences);
-        fences.begin_write(&key());
+        let write = fences.begin_write(&key());
         let second = lead(&mut fences);
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Store);
+        assert_eq!(
+            fences.end_write(&key(), write, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Store
+        );
         let third = lead(&mut fences);
         assert!(!fences.end_fill(&key(), second));
         assert!(!fences.end_fill(&key(), first));
@@ -320,20 +367,43 @@ mod tests {
     #[test]
     fn of_overlapping_writes_none_is_stored_even_when_one_has_long_ended() {
         let mut fences = Fences::<u8>::default();
-        fences.begin_write(&key());
-        fences.begin_write(&key());
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Drop);
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Drop);
-        fences.begin_write(&key());
-        assert_eq!(fences.end_write(&key(), WriteEnd::Acknowledged), WriteVerdict::Store);
+        let first = fences.begin_write(&key());
+        let write = fences.begin_write(&key());
+        assert_eq!(
+            fences.end_write(&key(), first, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Drop
+        );
+        assert_eq!(
+            fences.end_write(&key(), write, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Drop
+        );
+        let write = fences.begin_write(&key());
+        assert_eq!(
+            fences.end_write(&key(), write, WriteEnd::Acknowledged(None)),
+            WriteVerdict::Store
+        );
+    }
+
+    #[test]
+    fn versions_order_overlapping_writes_until_one_ends_without() {
+        let mut fences = Fences::<u8>::default();
+        let [first, second, third, fourth] = [(); 4].map(|()| fences.begin_write(&key()));
+        let at = |version| WriteEnd::Acknowledged(Some(Version(version)));
+        assert_eq!(fences.end_write(&key(), first, at(8)), WriteVerdict::Store);
+        assert_eq!(fences.end_write(&key(), second, at(7)), WriteVerdict::Leave);
+        assert_eq!(fences.end_write(&key(), third, WriteEnd::Unknown), WriteVerdict::Drop);
+        let later = fences.begin_write(&key());
+        assert_eq!(fences.end_write(&key(), fourth, at(9)), WriteVerdict::Drop);
+        assert_eq!(fences.end_write(&key(), later, at(10)), WriteVerdict::Store);
+        assert!(fences.is_empty());
     }
 
     #[test]
     fn an_unknown_write_drops_and_a_refused_one_leaves() {
         let mut fences = Fences::<u8>::default();
-        fences.begin_write(&key());
-        assert_eq!(fences.end_write(&key(), WriteEnd::Unknown), WriteVerdict::Drop);
-        fences.begin_write(&key());
-        assert_eq!(fences.end_write(&key(), WriteEnd::NotExecuted), WriteVerdict::Leave);
+        let write = fences.begin_write(&key());
+        assert_eq!(fences.end_write(&key(), write, WriteEnd::Unknown), WriteVerdict::Drop);
+        let write = fences.begin_write(&key());
+        assert_eq!(fences.end_write(&key(), write, WriteEnd::NotExecuted), WriteVerdict::Leave);
     }
 }

@@ -15,9 +15,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::doubts::{Doubted, Doubts};
+use super::entry::CachedItem;
+use super::hits_until::HitsUntil;
+use super::index_shapes::{Added, IndexShapes};
 use super::key::{CacheKey, TableId};
 use super::lifetimes::Lifetimes;
 use super::page_scope::{PageScope, Partition, PartitionWrites};
+use super::write_count::WriteCount;
 
 /// Tables remembered. With more of them, tables without a handle are forgotten. No generation is given twice, so this
 /// costs only hits.
@@ -30,21 +34,38 @@ pub struct TableHandle {
     state: Arc<TableState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct TableState {
     generation: AtomicU64,
     /// How often the table's indexes may have changed.
     descriptions: AtomicU64,
-    /// How often any item of the table may have changed.
-    writes: AtomicU64,
-    partitions: Arc<PartitionWrites>,
-    doubts: Arc<Doubts>,
-    /// The generation and the count of writes that a fill has last seen, and when a fill first saw them.
-    seen: Mutex<Option<((u64, u64), Instant)>>,
+    /// The writes of any item of the table.
+    writes: WriteCount,
+    /// The writes whose index keys are not known. Each ends all pages of indexes.
+    untraced_writes: WriteCount,
+    index_shapes: IndexShapes,
     /// The indexes that refuse consistent reads. A table gets its local indexes when it is created, so these stay global.
     global_indexes: Mutex<BTreeSet<String>>,
-    is_suspended: AtomicBool,
+    /// Until when the last progress mark allows hits.
+    marked: HitsUntil,
     lifetimes: Lifetimes,
+    shared: Arc<Shared>,
+}
+
+/// What all tables of a process share.
+#[derive(Debug, Default)]
+struct Shared {
+    partitions: PartitionWrites,
+    doubts: Doubts,
+    /// Whether the change feed reports every change of every table (ADR 0104).
+    is_fed: AtomicBool,
+}
+
+/// The item before and after a write. `None` where this node does not know it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Images<'a> {
+    pub(super) before: Option<&'a CachedItem>,
+    pub(super) after: Option<&'a CachedItem>,
 }
 
 /// The state of a table that a page depends on. The page is valid while it is unchanged.
@@ -71,29 +92,85 @@ impl TableHandle {
         &self.state.lifetimes
     }
 
-    /// Stops or resumes hits of this table. Its entries stay.
-    pub fn set_suspended(&self, is_suspended: bool) {
-        self.state.is_suspended.store(is_suspended, Ordering::Release);
+    /// Allows hits of this table until `until`; `None`: for ever. Its entries stay when that time is over.
+    pub fn mark(&self, until: Option<Instant>) {
+        self.state.marked.set(until);
     }
 
-    /// Whether hits of this table are suspended.
-    pub fn is_suspended(&self) -> bool {
-        self.state.is_suspended.load(Ordering::Acquire)
+    /// Pauses the hits of this table until the next [`Self::mark`].
+    pub fn end_mark(&self) {
+        self.state.marked.end();
+    }
+
+    /// Whether a progress mark allows hits of this table.
+    pub fn is_marked(&self, now: Instant) -> bool {
+        self.state.marked.allows(now)
+    }
+
+    /// Returns for how long the last progress mark still allows hits.
+    pub fn marked_for(&self, now: Instant) -> Duration {
+        self.state.marked.remaining(now)
+    }
+
+    /// Whether the change feed reports every change of the table. No entry then needs a short life.
+    pub fn is_fed(&self) -> bool {
+        self.state.shared.is_fed.load(Ordering::Acquire)
     }
 
     /// Ends the pages that a write of `key` may have changed, including those of requests in flight.
-    pub fn end_pages_of(&self, key: &CacheKey) {
+    pub fn end_pages_of(&self, key: &CacheKey, now: Instant) {
+        self.end_pages_of_write(key, Images::default(), now);
+    }
+
+    /// As [`Self::end_pages_of`]. With both images, the pages of other index keys stay.
+    pub(super) fn end_pages_of_write(&self, key: &CacheKey, images: Images<'_>, now: Instant) {
+        let TableState { shared, index_shapes, .. } = &*self.state;
+        if let Some(index_key) = key.index_key() {
+            return shared.partitions.add(|| Some(index_key.0), now);
+        }
         if key.is_description() {
             self.state.descriptions.fetch_add(1, Ordering::AcqRel);
         }
-        self.state.writes.fetch_add(1, Ordering::AcqRel);
-        self.state.partitions.add(|| Partition::of(key.as_bytes()));
+        self.state.writes.add(now);
+        shared.partitions.add(|| Some(Partition::of(key.as_bytes())?.0), now);
+        if index_shapes.is_empty() {
+            return;
+        }
+        for image in [images.before, images.after] {
+            match image.and_then(|item| index_shapes.keys_of(self.id, item)) {
+                Some(keys) => {
+                    keys.iter().for_each(|key| shared.partitions.add(|| Some(key.0), now))
+                }
+                // The feed names the index keys a moment later.
+                None if self.is_fed() => {}
+                None => self.state.untraced_writes.add(now),
+            }
+        }
+    }
+
+    /// Makes writes end the pages of `index` whose key condition has equalities on these `attributes`.
+    /// Returns `false` if the table has too many such shapes.
+    pub fn trace_index(&self, index: &str, attributes: Vec<String>) -> bool {
+        let added = self.state.index_shapes.add(index, attributes);
+        if added == Added::Now {
+            // Nobody has looked at the index keys of earlier writes.
+            self.state.untraced_writes.follow(&self.state.writes);
+        }
+        added != Added::Refused
+    }
+
+    /// Whether a write needs its old item to end the pages of indexes.
+    pub(super) fn traces_indexes(&self) -> bool {
+        !self.state.index_shapes.is_empty()
     }
 
     /// Makes the entry of `key` and its pages live only briefly, if they are stored within `period`. Without a key, this
-    /// holds for all entries of the table.
+    /// holds for all entries of the table. The change feed reports a late write, so with it this does nothing.
     pub fn doubt(&self, key: Option<&CacheKey>, period: Duration, now: Instant) {
-        let add = |subject| self.state.doubts.add(self.id, subject, period, now);
+        if self.is_fed() {
+            return;
+        }
+        let add = |subject| self.state.shared.doubts.add(self.id, subject, period, now);
         let Some(key) = key else { return add(Doubted::Table) };
         add(Doubted::Item(key));
         add(Doubted::SomeItem);
@@ -102,7 +179,7 @@ impl TableHandle {
 
     /// Whether a write of unknown outcome may still change the item of `key`.
     pub fn is_doubted(&self, key: &CacheKey, now: Instant) -> bool {
-        self.state.doubts.has(self.id, Doubted::Item(key), now)
+        self.state.shared.doubts.has(self.id, Doubted::Item(key), now)
     }
 
     /// Whether a write of unknown outcome may still change a page of this scope.
@@ -110,11 +187,9 @@ impl TableHandle {
         let subject = match scope {
             PageScope::Ttl => return false,
             PageScope::Partition(partition) => Doubted::Partition(partition),
-            PageScope::Table | PageScope::LaggingIndex(_) | PageScope::Unreported => {
-                Doubted::SomeItem
-            }
+            PageScope::Table | PageScope::Index(..) | PageScope::Unreported => Doubted::SomeItem,
         };
-        self.state.doubts.has(self.id, subject, now)
+        self.state.shared.doubts.has(self.id, subject, now)
     }
 
     /// Whether the index is known to be a global one.
@@ -127,28 +202,35 @@ impl TableHandle {
         self.state.global_indexes.lock().insert(index.to_owned());
     }
 
-    pub(super) fn writes(&self) -> u64 {
-        self.state.writes.load(Ordering::Acquire)
-    }
-
     pub(super) fn page_stamp(&self, scope: PageScope) -> PageStamp {
-        let writes = match scope {
-            PageScope::Ttl | PageScope::LaggingIndex(None) => 0,
-            PageScope::Table | PageScope::Unreported => self.writes(),
-            PageScope::Partition(partition) | PageScope::LaggingIndex(Some(partition)) => {
-                self.state.partitions.count(partition).into()
-            }
-        };
+        let writes = self.counts(scope).map(|count| u64::from(count.get())).sum();
         let descriptions = self.state.descriptions.load(Ordering::Acquire);
         PageStamp { generation: self.generation(), descriptions, writes }
     }
 
-    /// Returns the count of writes, if fills have seen it unchanged for `period`. Writes thus need not read a clock.
-    pub(super) fn unwritten_for(&self, period: Duration, now: Instant) -> Option<u64> {
-        let (current, mut seen) = ((self.generation(), self.writes()), self.state.seen.lock());
-        seen.take_if(|(before, _)| *before != current);
-        let (_, since) = seen.get_or_insert((current, now));
-        (now >= *since + period).then_some(current.1)
+    /// Whether an eventually consistent read of a page of this scope may lack a write that this node knows.
+    pub(super) fn has_recent_write(&self, scope: PageScope, now: Instant) -> bool {
+        self.state.writes.is_recent(now) && self.counts(scope).any(|count| count.is_recent(now))
+    }
+
+    /// Returns the counts of the writes that end a page of this scope.
+    fn counts(&self, scope: PageScope) -> impl Iterator<Item = &WriteCount> {
+        let of = |hash| self.state.shared.partitions.of(hash);
+        let counts = match scope {
+            PageScope::Ttl => [None; 3],
+            PageScope::Table | PageScope::Unreported => [Some(&self.state.writes), None, None],
+            PageScope::Partition(partition) => [Some(of(partition.0)), None, None],
+            PageScope::Index(key, partition) => {
+                let of_partition = partition.map(|partition| of(partition.0));
+                [Some(of(key.0)), Some(&self.state.untraced_writes), of_partition]
+            }
+        };
+        counts.into_iter().flatten()
+    }
+
+    /// Returns the life of a page whose table has the query TTL `ttl`.
+    pub(super) fn page_ttl(&self, ttl: Duration) -> Duration {
+        if self.is_fed() && self.lifetimes().has_default_page_ttl() { Duration::MAX } else { ttl }
     }
 }
 
@@ -182,11 +264,22 @@ pub struct Generations {
     /// How often a table has been dropped.
     drops: AtomicU64,
     tables: Mutex<BTreeMap<TableId, Weak<TableState>>>,
-    partitions: Arc<PartitionWrites>,
-    doubts: Arc<Doubts>,
+    shared: Arc<Shared>,
+    /// Whether a new table has no hits before its first progress mark.
+    needs_marks: AtomicBool,
 }
 
 impl Generations {
+    /// Makes every table wait for a progress mark. A coherent cache calls this before it serves.
+    pub fn require_marks(&self) {
+        self.needs_marks.store(true, Ordering::Release);
+    }
+
+    /// Sets whether the change feed reports every change. The caller ends the entries that were stored under the other rules.
+    pub fn set_fed(&self, is_fed: bool) {
+        self.shared.is_fed.store(is_fed, Ordering::Release);
+    }
+
     /// The handle of a table, which is made if there is none. All handles of a table share its generation.
     pub fn handle(&self, id: TableId) -> TableHandle {
         let mut tables = self.tables.lock();
@@ -196,11 +289,20 @@ impl Generations {
         if tables.len() >= REMEMBERED_MAX {
             tables.retain(|_, state| state.strong_count() > 0);
         }
+        let marked = HitsUntil::never(Instant::now());
+        if !self.needs_marks.load(Ordering::Acquire) {
+            marked.set(None);
+        }
         let state = Arc::new(TableState {
             generation: AtomicU64::new(self.fresh()),
-            partitions: Arc::clone(&self.partitions),
-            doubts: Arc::clone(&self.doubts),
-            ..TableState::default()
+            descriptions: AtomicU64::new(0),
+            writes: WriteCount::default(),
+            untraced_writes: WriteCount::default(),
+            index_shapes: IndexShapes::default(),
+            global_indexes: Mutex::default(),
+            marked,
+            lifetimes: Lifetimes::default(),
+            shared: Arc::clone(&self.shared),
         });
         tables.insert(id, Arc::downgrade(&state));
         TableHandle { id, state }

@@ -1,10 +1,12 @@
 //! Until when hits may be served.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 /// Until when hits may be served: one number, because every hit looks at it.
+#[derive(Debug)]
 pub struct HitsUntil {
     base: Instant,
     /// Nanoseconds after `base`; 0: no hits.
@@ -19,6 +21,11 @@ impl HitsUntil {
 
     pub fn allows(&self, now: Instant) -> bool {
         self.nanos_of(now) < self.nanos.load(Ordering::Acquire)
+    }
+
+    /// Returns for how long hits are still allowed.
+    pub fn remaining(&self, now: Instant) -> Duration {
+        Duration::from_nanos(self.nanos.load(Ordering::Acquire).saturating_sub(self.nanos_of(now)))
     }
 
     /// Allows hits until `until`; `None`: for ever.

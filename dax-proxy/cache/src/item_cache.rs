@@ -12,6 +12,7 @@ use std::time::Duration;
 use foldhash::fast::RandomState;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use stator_change_feed::Version;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ pub use self::stored::StoredItem;
 pub use self::tickets::{FillTicket, WriteTicket};
 use super::entry::CachedItem;
 use super::fences::{Fences, FillBegin, WriteEnd, WriteVerdict};
-use super::generations::{Generations, TableHandle};
+use super::generations::{Generations, Images, TableHandle};
 use super::key::{CacheKey, split_stored, stored_key};
 use super::lifetimes::LATE_WRITES_WITHIN;
 use super::store::{Scan, Store, Sweep, Usage};
@@ -104,6 +105,17 @@ pub enum WriteOutcome {
     Unknown,
 }
 
+/// What a change that the feed has reported did to the cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reported {
+    /// The entry already had the change.
+    Known,
+    /// The entry was older, and is dropped.
+    Dropped,
+    /// There was no entry.
+    NotHeld,
+}
+
 impl<E: Clone> ItemCache<E> {
     /// Returns a cache without an observer. With a `ttl` of `None`, entries do not expire.
     pub fn new(store: Box<dyn Store<StoredItem>>, ttl: Option<Duration>) -> Arc<Self> {
@@ -122,13 +134,13 @@ impl<E: Clone> ItemCache<E> {
 
     /// Returns the entry of `key`, if it may be served. It never waits for one of the cache's own locks.
     pub fn lookup(&self, table: &TableHandle, key: &[u8], now: Instant) -> Option<CachedItem> {
-        let generation = table.generation();
-        let stored =
-            self.store.get(&stored_key(generation, key)).filter(|_| !table.is_suspended())?;
+        // First the mark: an entry that is found afterwards has every change that the mark covers.
+        let (is_marked, generation) = (table.is_marked(now), table.generation());
+        let stored = self.store.get(&stored_key(generation, key)).filter(|_| is_marked)?;
         Some(self.valid((table, generation), key, stored, now)?.item)
     }
 
-    /// Returns the entry of `key` for a comparison. That does not count as a use, and works while hits are suspended.
+    /// Returns the entry of `key` for a comparison. That does not count as a use, and works while hits are paused.
     pub fn held(&self, table: &TableHandle, key: &CacheKey, now: Instant) -> Option<CachedItem> {
         Some(self.peek(table, key, now)?.item)
     }
@@ -164,6 +176,7 @@ impl<E: Clone> ItemCache<E> {
                 table: table.clone(),
                 key: key.clone(),
                 age: Age::default(),
+                version: None,
                 generation,
                 fence: Some(fence),
                 sender,
@@ -174,8 +187,10 @@ impl<E: Clone> ItemCache<E> {
     /// A write of `key` is about to be sent. If the ticket is dropped, the outcome counts as unknown, so the caller
     /// must not await anything between this call and the sending.
     pub fn start_write(self: &Arc<Self>, table: &TableHandle, key: CacheKey) -> WriteTicket<E> {
-        self.shard(&key).lock().begin_write(&key);
+        let fence = self.shard(&key).lock().begin_write(&key);
         WriteTicket {
+            fence,
+            version: None,
             cache: Arc::clone(self),
             table: table.clone(),
             key,
@@ -206,10 +221,32 @@ impl<E: Clone> ItemCache<E> {
         self.start_write(table, key).finish(WriteOutcome::NoImage, now);
     }
 
+    /// The change feed has reported that the item was changed at `version`. The entry stays only if it has that change.
+    pub fn changed_at(
+        self: &Arc<Self>,
+        table: &TableHandle,
+        key: CacheKey,
+        version: Version,
+        now: Instant,
+    ) -> Reported {
+        let held = self.store.peek(&stored_key(table.generation(), key.as_bytes()));
+        let Some(known) = held.as_ref().filter(|held| held.version >= version) else {
+            self.start_write(table, key)
+                .versioned(Some(version))
+                .finish(WriteOutcome::NoImage, now);
+            return if held.is_some() { Reported::Dropped } else { Reported::NotHeld };
+        };
+        // A write through this cache has ended the pages and the copies of others. A fill has not.
+        if known.origin != Origin::Written {
+            self.end_copies(table, &key, now);
+        }
+        Reported::Known
+    }
+
     /// Keeps the entry of `key`, but ends its pages and has the observer drop the copies that others hold.
     pub fn end_copies(&self, table: &TableHandle, key: &CacheKey, now: Instant) {
         let _fences = self.shard(key).lock();
-        table.end_pages_of(key);
+        table.end_pages_of(key, now);
         self.tell(key, None, now);
     }
 
@@ -272,7 +309,8 @@ impl<E: Clone> ItemCache<E> {
                     true => stored.expiry,
                     false => lifetimes.expiry_of(&stored.item, age),
                 };
-                stored.is_too_old(table, self.ttl, age) || expiry.has_ended(age)
+                stored.is_too_old(table, self.ttl, age)
+                    || (expiry.has_ended(age) && !table.is_fed())
             })
         };
         self.store.reclaim(&Sweep { drops: census.drops, has_ended: &has_ended })
@@ -328,7 +366,8 @@ impl<E: Clone> ItemCache<E> {
             stored.expiry = lifetimes.expiry_of(&stored.item, age);
             self.keep_expiry(generation, key, &stored);
         }
-        (!stored.expiry.has_ended(age)).then_some(stored)
+        // The change feed reports the deletion of an expired item.
+        (!stored.expiry.has_ended(age) || table.is_fed()).then_some(stored)
     }
 
     /// Saves a recomputed expiry, unless the key is locked. The next hit then computes it again.
@@ -356,10 +395,10 @@ impl<E: Clone> ItemCache<E> {
     }
 
     fn end_write(&self, ticket: &WriteTicket<E>, outcome: WriteOutcome, now: Instant) {
-        let WriteTicket { table, key, generation, .. } = ticket;
+        let WriteTicket { table, key, generation, fence, version, .. } = ticket;
         let (end, image) = match outcome {
-            WriteOutcome::Image(item) => (WriteEnd::Acknowledged, Some(item)),
-            WriteOutcome::NoImage => (WriteEnd::Acknowledged, None),
+            WriteOutcome::Image(item) => (WriteEnd::Acknowledged(*version), Some(item)),
+            WriteOutcome::NoImage => (WriteEnd::Acknowledged(*version), None),
             WriteOutcome::NotExecuted => (WriteEnd::NotExecuted, None),
             WriteOutcome::Unknown => (WriteEnd::Unknown, None),
         };
@@ -368,14 +407,16 @@ impl<E: Clone> ItemCache<E> {
         }
         let image = image.map(|item| {
             let origin = if table.is_doubted(key, now) { Origin::Doubted } else { Origin::Written };
-            StoredItem::new(table, item, origin, Duration::ZERO, now)
+            StoredItem::new(table, item, origin, Duration::ZERO, now).with_version(*version)
         });
         // For every other fill and write of the key, the verdict and the change are one step.
         let mut fences = self.shard(key).lock();
         if end != WriteEnd::NotExecuted {
-            table.end_pages_of(key);
+            let before = table.traces_indexes().then(|| self.held(table, key, now)).flatten();
+            let after = image.as_ref().map(|stored| &stored.item);
+            table.end_pages_of_write(key, Images { before: before.as_ref(), after }, now);
         }
-        match (fences.end_write(key, end), image) {
+        match (fences.end_write(key, *fence, end), image) {
             (WriteVerdict::Store, Some(stored)) => {
                 // The observer cannot tell others that an entry is brief, so they get none.
                 self.tell(key, (stored.origin == Origin::Written).then_some(&stored.item), now);

@@ -5,10 +5,14 @@ use std::cell::Cell;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
+use stator_change_feed::IndexKey;
 use stator_model::PrimaryKey;
 
 /// Length of the table id that every key begins with.
 pub(super) const TABLE_ID_BYTES: usize = 16;
+
+/// Begins an index key after the table id. Release 0.5 takes such a key for that of a page, and ignores its invalidation.
+const INDEX_KEY: u8 = b'I';
 
 /// A table's identity. It is never the name, because a table may be deleted and recreated.
 ///
@@ -48,6 +52,7 @@ impl TableId {
 /// begins with a capital letter.
 ///
 /// The table id alone stands for the table's indexes and stream. A write of that key ends all pages, and no item.
+/// `table id | I | index key (8 bytes)` stands for entries of a global index. A write of that key ends their pages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CacheKey(Bytes);
 
@@ -89,9 +94,25 @@ impl CacheKey {
         self.0.len() == TABLE_ID_BYTES
     }
 
+    /// Returns the key that stands for some entries of a global index.
+    pub fn of_index(table: TableId, key: IndexKey) -> Self {
+        Self::new(table, |out| {
+            out.push(INDEX_KEY);
+            out.extend_from_slice(&key.0.to_be_bytes());
+        })
+    }
+
+    /// Returns what [`Self::of_index`] was given, if this is such a key.
+    pub fn index_key(&self) -> Option<IndexKey> {
+        let bytes = self.0.get(TABLE_ID_BYTES..)?.strip_prefix(&[INDEX_KEY])?;
+        Some(IndexKey(u64::from_be_bytes(bytes.try_into().ok()?)))
+    }
+
     /// Whether this is a key of the query cache.
     pub fn is_page(&self) -> bool {
-        self.0.get(TABLE_ID_BYTES).is_some_and(u8::is_ascii_uppercase)
+        self.0
+            .get(TABLE_ID_BYTES)
+            .is_some_and(|first| first.is_ascii_uppercase() && *first != INDEX_KEY)
     }
 
     /// Reads a key that another node has sent, with its table; `None` if there are too few bytes.

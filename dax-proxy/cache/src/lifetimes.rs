@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::RwLock;
@@ -33,6 +33,8 @@ pub struct Lifetimes {
     ttl_millis: AtomicU64,
     /// The table's query TTL, from its first use on. Only the sweep reads it: a lookup names the TTL itself.
     page_ttl: OnceLock<Duration>,
+    /// Whether the user has chosen no item TTL, and no query TTL. Such a TTL does not apply under the change feed.
+    has_default_ttls: [AtomicBool; 2],
     /// Changes with `attribute`. It is 0 while the table has never had one.
     version: AtomicU16,
     attribute: RwLock<TtlAttribute>,
@@ -72,6 +74,20 @@ impl Lifetimes {
     /// Records the table's query TTL.
     pub fn set_page_ttl(&self, ttl: Duration) {
         self.page_ttl.get_or_init(|| ttl);
+    }
+
+    /// Records which of the table's TTLs are only defaults.
+    pub fn set_defaults(&self, of_items: bool, of_pages: bool) {
+        self.has_default_ttls[0].store(of_items, Ordering::Relaxed);
+        self.has_default_ttls[1].store(of_pages, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_default_item_ttl(&self) -> bool {
+        self.has_default_ttls[0].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_default_page_ttl(&self) -> bool {
+        self.has_default_ttls[1].load(Ordering::Relaxed)
     }
 
     pub(super) fn page_ttl(&self) -> Option<Duration> {

@@ -1,20 +1,22 @@
 //! Which writes end a page, and the counters that tell whether one has happened (ADR 0071).
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde::{Deserialize, Serialize};
+use stator_change_feed::IndexKey;
 use stator_model::memcomparable;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::TABLE_ID_BYTES;
+use super::write_count::WriteCount;
 
-/// Counters that all partition keys share, 1 MiB in all. A write also ends the pages of the other keys on its counter. At
+/// Counters that all partition keys and index keys share, 2 MiB in all. A write also ends the pages of the other keys on its counter. At
 /// 1,000 writes a second, that happens to a page every four minutes.
 const COUNTERS: usize = 1 << 18;
 
 /// The writes that end a page before its TTL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageScope {
     /// None.
     Ttl,
@@ -22,11 +24,48 @@ pub enum PageScope {
     Table,
     /// The writes of one partition key.
     Partition(Partition),
-    /// The page is from an index that may lag behind its table. It lives only briefly, unless the table has not been written
-    /// since well before the page was read. A write of this partition key ends it at once.
-    LaggingIndex(Option<Partition>),
-    /// This sidecar is not told of all writes. The page lives for a second, and every known write of the table ends it.
+    /// The writes of items with this index key, and those of the partition key, if the index may be a local one.
+    Index(IndexKey, Option<Partition>),
+    /// This process is not told of all writes. The page lives for a second, and every known write of the table ends it.
     Unreported,
+}
+
+/// The scope of a page in a message between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopiedScope {
+    Ttl,
+    Table,
+    Partition(Partition),
+    /// Only release 0.5 sends it.
+    LaggingIndex(Option<Partition>),
+    /// No release sends it.
+    Unreported,
+    /// A page of an index whose changes the feed reports.
+    Index(IndexKey, Option<Partition>),
+}
+
+impl CopiedScope {
+    /// `None` if a node that has not read such a page itself would miss its writes. `is_fed`: the feed names the index keys.
+    pub(super) fn of(scope: PageScope, is_fed: bool) -> Option<Self> {
+        match scope {
+            PageScope::Ttl => Some(Self::Ttl),
+            PageScope::Table => Some(Self::Table),
+            PageScope::Partition(partition) => Some(Self::Partition(partition)),
+            PageScope::Index(key, partition) if is_fed => Some(Self::Index(key, partition)),
+            PageScope::Index(..) | PageScope::Unreported => None,
+        }
+    }
+
+    /// `None` if this release stores no such copy.
+    pub(super) fn scope(self) -> Option<PageScope> {
+        match self {
+            Self::Ttl => Some(PageScope::Ttl),
+            Self::Table => Some(PageScope::Table),
+            Self::Partition(partition) => Some(PageScope::Partition(partition)),
+            Self::Index(key, partition) => Some(PageScope::Index(key, partition)),
+            Self::LaggingIndex(_) | Self::Unreported => None,
+        }
+    }
 }
 
 /// The hash of a table id and a partition key. It is the same on all nodes.
@@ -41,22 +80,26 @@ impl Partition {
     }
 }
 
-/// Counts the writes of each partition key, of all tables. The counters are allocated when the first page needs one.
+/// Counts the writes of each partition key and index key, of all tables, by their hashes.
+/// The counters are allocated when the first page needs one.
 #[derive(Default)]
-pub(super) struct PartitionWrites(OnceLock<Box<[AtomicU32]>>);
+pub(super) struct PartitionWrites(OnceLock<Box<[WriteCount]>>);
 
 impl PartitionWrites {
-    pub(super) fn count(&self, partition: Partition) -> u32 {
-        let counters = self.0.get_or_init(|| (0..COUNTERS).map(|_| AtomicU32::new(0)).collect());
-        counter(counters, partition).load(Ordering::Acquire)
+    pub(super) fn of(&self, hash: u64) -> &WriteCount {
+        let allocate = || {
+            let now = Instant::now();
+            (0..COUNTERS).map(|_| WriteCount::since(now)).collect()
+        };
+        counter(self.0.get_or_init(allocate), hash)
     }
 
-    /// Counts a write. `partition` is called only if a page may depend on it.
-    pub(super) fn add(&self, partition: impl FnOnce() -> Option<Partition>) {
+    /// Counts a write. `hash` is called only if a page may depend on it.
+    pub(super) fn add(&self, hash: impl FnOnce() -> Option<u64>, now: Instant) {
         if let Some(counters) = self.0.get()
-            && let Some(partition) = partition()
+            && let Some(hash) = hash()
         {
-            counter(counters, partition).fetch_add(1, Ordering::AcqRel);
+            counter(counters, hash).add(now);
         }
     }
 }
@@ -69,6 +112,6 @@ impl std::fmt::Debug for PartitionWrites {
 
 #[expect(clippy::cast_possible_truncation, reason = "any bits of a hash will do")]
 #[expect(clippy::indexing_slicing, reason = "the remainder is below the number of counters")]
-fn counter(counters: &[AtomicU32], partition: Partition) -> &AtomicU32 {
-    &counters[partition.0 as usize % COUNTERS]
+fn counter(counters: &[WriteCount], hash: u64) -> &WriteCount {
+    &counters[hash as usize % COUNTERS]
 }

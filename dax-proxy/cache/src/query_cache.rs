@@ -23,13 +23,21 @@ use tokio::time::Instant;
 use super::generations::{Generations, PageStamp, TableHandle};
 use super::key::CacheKey;
 use super::lifetimes::BRIEF;
-use super::page_scope::PageScope;
+use super::page_scope::{CopiedScope, PageScope};
 use super::store::{Scan, Store, Sweep, Usage, Weigh};
 
-/// How long a global index is assumed to lag behind its table at most.
-const INDEX_LAG: Duration = Duration::from_secs(5);
-/// The lifetime of a page with [`PageScope::Unreported`]. It is within the delay that a sidecar promises.
-const UNREPORTED_FOR: Duration = Duration::from_secs(1);
+/// The lifetime of a page that may lack a write: its read may have lagged, or its scope is [`PageScope::Unreported`].
+/// It is within the delay that a coherent cache and a sidecar promise.
+const UNSURE_FOR: Duration = Duration::from_secs(1);
+
+/// How a missing page is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PageFill {
+    /// The writes that end the page.
+    pub scope: PageScope,
+    /// Whether the read is eventually consistent. Soon after a write in its scope, the page then lives for only a second.
+    pub may_lag: bool,
+}
 
 /// A page without `ConsumedCapacity`, in one encoding. The two protocols have different keys, so no page needs both.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,21 +79,19 @@ struct PageRead {
     began: Instant,
     scope: PageScope,
     stamp: PageStamp,
-    /// For a lagging index: the table's count of writes, if the index had caught up with all of them.
-    settled_writes: Option<u64>,
-    /// Whether a write of unknown outcome could still change the page. It then lives for [`BRIEF`].
-    is_doubted: bool,
+    /// The short life of a page that may lack a write, now or later.
+    life: Option<Duration>,
 }
 
 impl PageRead {
-    fn begin(table: &TableHandle, scope: PageScope, now: Instant) -> Self {
-        let settled_writes = match scope {
-            PageScope::LaggingIndex(_) => table.unwritten_for(INDEX_LAG, now),
-            _ => None,
-        };
-        // In this order: a write is doubted before it changes the stamp.
-        let (stamp, is_doubted) = (table.page_stamp(scope), table.is_page_doubted(scope, now));
-        Self { began: now, scope, stamp, settled_writes, is_doubted }
+    fn begin(table: &TableHandle, PageFill { scope, may_lag }: PageFill, now: Instant) -> Self {
+        // First the stamp: a write is doubted and recent before it changes the stamp.
+        let stamp = table.page_stamp(scope);
+        let is_unsure =
+            scope == PageScope::Unreported || (may_lag && table.has_recent_write(scope, now));
+        let is_doubted = table.is_page_doubted(scope, now);
+        let life = if is_unsure { Some(UNSURE_FOR) } else { is_doubted.then_some(BRIEF) };
+        Self { began: now, scope, stamp, life }
     }
 
     fn age(&self, now: Instant) -> Duration {
@@ -95,14 +101,7 @@ impl PageRead {
     /// Whether the page may be served, apart from its TTL.
     fn is_current(&self, table: &TableHandle, now: Instant) -> bool {
         self.stamp == table.page_stamp(self.scope)
-            && (!self.is_doubted || self.age(now) < BRIEF)
-            && match self.scope {
-                PageScope::Ttl | PageScope::Table | PageScope::Partition(_) => true,
-                PageScope::LaggingIndex(_) => {
-                    self.age(now) < BRIEF || self.settled_writes == Some(table.writes())
-                }
-                PageScope::Unreported => self.age(now) < UNREPORTED_FOR,
-            }
+            && self.life.is_none_or(|life| self.age(now) < life)
     }
 }
 
@@ -147,8 +146,10 @@ impl<E: Clone> QueryCache<E> {
         ttl: Duration,
         now: Instant,
     ) -> Option<QueryPage> {
+        // First the mark: a page that is current afterwards has every change that the mark covers.
+        let is_marked = table.is_marked(now);
         let StoredPage { page, read } = self.store.get(key)?;
-        (read.age(now) < ttl && read.is_current(table, now) && !table.is_suspended())
+        (is_marked && read.age(now) < table.page_ttl(ttl) && read.is_current(table, now))
             .then_some(page)
     }
 
@@ -157,7 +158,7 @@ impl<E: Clone> QueryCache<E> {
         self: &Arc<Self>,
         table: &TableHandle,
         key: &CacheKey,
-        scope: PageScope,
+        fill: PageFill,
         ttl: Duration,
         now: Instant,
     ) -> PageFillStart<E> {
@@ -166,12 +167,12 @@ impl<E: Clone> QueryCache<E> {
             return PageFillStart::Hit(page);
         }
         if let Some((read, flight)) = flights.get(key)
-            && read.scope == scope
+            && read.scope == fill.scope
             && read.is_current(table, now)
         {
             return PageFillStart::Join(flight.clone());
         }
-        let (read, (sender, receiver)) = (PageRead::begin(table, scope, now), watch::channel(None));
+        let (read, (sender, receiver)) = (PageRead::begin(table, fill, now), watch::channel(None));
         flights.insert(key.clone(), (read, receiver));
         let (cache, table, key) = (Arc::clone(self), table.clone(), key.clone());
         PageFillStart::Lead(PageTicket { cache, table, key, read, sender })
@@ -200,7 +201,7 @@ impl<E: Clone> QueryCache<E> {
         let census = generations.census();
         let has_ended = |_: &[u8], StoredPage { read, .. }: &StoredPage| {
             census.has_ended(read.stamp.generation, |table| {
-                table.lifetimes().page_ttl().is_some_and(|ttl| read.age(now) >= ttl)
+                table.lifetimes().page_ttl().is_some_and(|ttl| read.age(now) >= table.page_ttl(ttl))
                     || !read.is_current(table, now)
             })
         };
@@ -213,9 +214,10 @@ impl<E: Clone> QueryCache<E> {
         table: &TableHandle,
         key: &CacheKey,
         now: Instant,
-    ) -> Option<(QueryPage, PageScope, Duration)> {
+    ) -> Option<(QueryPage, CopiedScope, Duration)> {
         let StoredPage { page, read } = self.store.peek(key.as_bytes())?;
-        (read.is_current(table, now) && !read.is_doubted).then(|| (page, read.scope, read.age(now)))
+        let scope = CopiedScope::of(read.scope, table.is_fed())?;
+        (read.life.is_none() && read.is_current(table, now)).then(|| (page, scope, read.age(now)))
     }
 
     /// Stores the primary's page. This node must have applied exactly the writes that the primary had when it made the copy.
@@ -223,13 +225,13 @@ impl<E: Clone> QueryCache<E> {
         &self,
         table: &TableHandle,
         key: &CacheKey,
-        copy: (QueryPage, PageScope, Duration),
+        copy: (QueryPage, CopiedScope, Duration),
         now: Instant,
     ) {
         let (page, scope, age) = copy;
-        if let Some(began) = now.checked_sub(age) {
-            let read =
-                PageRead { began, settled_writes: None, ..PageRead::begin(table, scope, now) };
+        if let Some((began, scope)) = now.checked_sub(age).zip(scope.scope()) {
+            let fill = PageFill { scope, may_lag: false };
+            let read = PageRead { began, ..PageRead::begin(table, fill, now) };
             self.store.insert(key.as_bytes(), StoredPage { page, read });
         }
     }

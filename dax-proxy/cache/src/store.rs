@@ -20,10 +20,10 @@ use self::shard::Shard;
 
 /// Bytes that one entry costs beyond its key and value.
 ///
-/// For each entry moka keeps a reference-counted key and value (48 and 64 bytes), its entry record and queue nodes (176), and a
+/// For each entry moka keeps a reference-counted key and value (48 and 80 bytes), its entry record and queue nodes (176), and a
 /// bucket in a hash table that is at least half empty (48). An item has reference counts (16), and the allocator rounds every
 /// size up. `tests/dax/test_memory.py` compares the sum with the memory of a process.
-pub const ENTRY_OVERHEAD_BYTES: usize = 360;
+pub const ENTRY_OVERHEAD_BYTES: usize = 376;
 /// The largest shard. moka lists and resizes a 64th of its hash table in one step, which has at most 6,000 entries then.
 const SHARD_BYTES_MAX: u64 = 128 << 20;
 /// The keys in one slice of a scan. Copying their entries takes about a millisecond.

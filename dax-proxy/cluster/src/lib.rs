@@ -75,8 +75,8 @@ use self::acquaintances::Acquaintances;
 use self::election::{Candidate, Electorate, View};
 pub use self::forward::{Forward, ForwardError, Purpose};
 pub use self::message::{
-    AllLists, CacheChange, Covers, Fill, FillOfTable, Filled, Member, PageRules, Settings, Streams,
-    TableIdentity,
+    AllLists, CacheChange, ChangeSource, Fill, FillOfTable, Filled, MarkList, Marks, Member,
+    PageRules, Settings, TableIdentity, TableMark, Trouble,
 };
 use self::message::{Call, Identify};
 use self::peer::Peer;

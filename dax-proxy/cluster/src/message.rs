@@ -374,27 +374,6 @@ impl Call for Doubt {
     type Answer = ();
 }
 
-/// Asks the primary for the names of the tables whose streams it reads.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Streams;
-
-impl Call for Streams {
-    const PATH: &'static str = "/v1/streams";
-    type Answer = Vec<String>;
-}
-
-/// Asks the primary to read a stream to its current end, and to have the replicas apply what it has found.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Covers {
-    pub stream_arn: String,
-}
-
-impl Call for Covers {
-    const PATH: &'static str = "/v1/covers";
-    /// Whether that has happened.
-    type Answer = bool;
-}
-
 /// The body of a [`Forward`](super::Forward) with which a replica asks for items that it misses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Fill {
@@ -520,6 +499,65 @@ impl Call for AllLists {
     type Answer = Vec<Vec<String>>;
 }
 
+/// A replica of a coherent cluster asks for the primary's progress marks (ADR 0104).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Marks {
+    pub session: u64,
+    /// Whether the answer includes [`MarkList::position`], which may be long.
+    pub wants_position: bool,
+}
+
+/// Answers [`Marks`], once the replica has applied every change that the marks cover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkList {
+    pub source: ChangeSource,
+    /// All tables that the primary follows.
+    pub tables: Vec<TableMark>,
+    /// Where the replica continues to read if it takes over.
+    pub position: Option<Vec<u8>>,
+}
+
+/// What reports the changes of other writers to a coherent cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeSource {
+    /// The upstream has not answered yet.
+    #[default]
+    Unknown,
+    /// Stator's change feed.
+    Feed,
+    /// The stream of each table that has one.
+    Streams,
+}
+
+/// The progress mark of one table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableMark {
+    /// See [`stator_dax_cache::TableId`].
+    pub id: [u8; 16],
+    pub name: String,
+    /// The replica may serve hits of the table for this time after it has *sent* the request.
+    pub millis: u32,
+    /// Why the primary's last attempt has brought no mark.
+    pub trouble: Option<Trouble>,
+}
+
+/// Why a table of a coherent cache has no progress mark. The text is for the administrator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Trouble {
+    /// The upstream refuses the cache's key.
+    Denied(String),
+    /// The source of changes fails, or does not answer.
+    Unreachable(String),
+    /// The source answers, and has not reported all changes yet.
+    Behind,
+}
+
+impl Call for Marks {
+    const PATH: &'static str = "/v1/marks";
+    /// `None` if the node is not the primary, is not coherent, or does not know the session.
+    type Answer = Option<MarkList>;
+}
+
 /// Asks a node for the clock by which it judges the stamps of forwarded writes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Clock;
@@ -575,15 +613,16 @@ mod tests {
         hold::<Resigned>();
         hold::<Freed>();
         hold::<Doubt>();
-        hold::<Streams>();
-        hold::<Covers>();
         hold::<Resume>();
         hold::<Replicate>();
         hold::<Profile>();
         hold::<AllLists>();
         hold::<Clock>();
+        hold::<Marks>();
         stator_dax_codec::frozen::hold::<Fill>("/v1/fill");
         stator_dax_codec::frozen::hold::<Filled>("/v1/fill answer");
-        stator_dax_codec::frozen::hold::<(stator_dax_cache::PageScope, Vec<u8>)>("/v1/apply page");
+        stator_dax_codec::frozen::hold::<(stator_dax_cache::CopiedScope, Vec<u8>)>(
+            "/v1/apply page",
+        );
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stator_dax_cache::{CacheKey, PageScope, Partition};
+use stator_dax_cache::{CacheKey, CopiedScope, Partition};
 use stator_dax_codec::message::decode;
 use tokio::time::Instant;
 
@@ -57,9 +57,9 @@ impl Overtaken {
             return self.lasts(now) && keys.contains(&key);
         }
         let mut of_table = keys.iter().filter(|key| key.as_bytes().starts_with(table.as_bytes()));
-        match item.as_ref().and_then(|page| decode::<(PageScope, Vec<u8>)>(page).ok()) {
-            Some((PageScope::Ttl, _)) => false,
-            Some((PageScope::Partition(partition), _)) => {
+        match item.as_ref().and_then(|page| decode::<(CopiedScope, Vec<u8>)>(page).ok()) {
+            Some((CopiedScope::Ttl, _)) => false,
+            Some((CopiedScope::Partition(partition), _)) => {
                 of_table.any(|key| Partition::of(key.as_bytes()).is_none_or(|own| own == partition))
             }
             _ => of_table.next().is_some(),
@@ -88,7 +88,7 @@ mod tests {
         CacheChange::Store { key, item: None, age_millis: 1 }
     }
 
-    fn page(table: &str, scope: PageScope) -> CacheChange {
+    fn page(table: &str, scope: CopiedScope) -> CacheChange {
         let key = [key(table, &[]), b"Query".to_vec()].concat();
         CacheChange::Store { key, item: Some(encode(&(scope, &b"{}"[..]))), age_millis: 1 }
     }
@@ -99,16 +99,16 @@ mod tests {
         let written = |key| [CacheChange::Drop { key }];
         let earlier = Overtaken::by(None, &written(key("t", &["a", "1"])), now);
         let overtaken = Overtaken::by(Some(earlier), &written(key("t", &["z", "1"])), now);
-        let of = |value| PageScope::Partition(Partition::of(&key("t", &[value])).unwrap());
+        let of = |value| CopiedScope::Partition(Partition::of(&key("t", &[value])).unwrap());
         for (change, is_concerned) in [
             (item(key("t", &["a", "1"])), true),
             (item(key("t", &["a", "2"])), false),
             (item(key("u", &["a", "1"])), false),
             (page("t", of("a")), true),
             (page("t", of("b")), false),
-            (page("t", PageScope::Table), true),
-            (page("t", PageScope::Ttl), false),
-            (page("u", PageScope::Table), false),
+            (page("t", CopiedScope::Table), true),
+            (page("t", CopiedScope::Ttl), false),
+            (page("u", CopiedScope::Table), false),
         ] {
             assert_eq!(overtaken.concerns(&change, now), is_concerned, "{change:?}");
             assert!(!overtaken.concerns(&change, now + OVERTAKEN_FOR));

@@ -23,9 +23,9 @@ use tracing::{info, warn};
 use super::Cluster;
 use super::forward::{Forward, ForwardError, Purpose, STAMP_REFUSED, to_http};
 use super::message::{
-    Admission, AllLists, Applied, Apply, Call, Clock, Covers, Doubt, Enlist, FindList, Freed,
-    Goodbye, Hello, Identify, Join, KeepLists, Leave, Position, Profile, Renew, Renewal, Replicate,
-    Resigned, Resume, Resumption, Settle, Streams, TableIdentity, Vouch, Warm,
+    Admission, AllLists, Applied, Apply, Call, Clock, Doubt, Enlist, FindList, Freed, Goodbye,
+    Hello, Identify, Join, KeepLists, Leave, MarkList, Marks, Position, Profile, Renew, Renewal,
+    Replicate, Resigned, Resume, Resumption, Settle, TableIdentity, Vouch, Warm,
 };
 use super::primary::{FAST_CALL, Holdings};
 use super::transport::call;
@@ -57,11 +57,8 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Which table has that name, for the caches of the whole cluster. Only the primary knows.
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity>;
 
-    /// The names of the tables whose streams this node reads.
-    fn streams(&self) -> Vec<String>;
-
-    /// Answers [`Covers`].
-    fn covers(&self, stream_arn: String) -> BoxFuture<'static, bool>;
+    /// Returns this node's progress marks as they are now. `None` unless it is coherent and reads the changes itself.
+    fn marks(&self, with_position: bool) -> Option<MarkList>;
 }
 
 /// Serves peers until the owner's token is cancelled.
@@ -205,10 +202,14 @@ impl PeerServer {
             Freed::PATH => encode(&cluster.answer_freed(read(body)?)),
             Doubt::PATH => encode(&cluster.answer_doubt(&read(body)?)),
             Warm::PATH => encode(&cluster.answer_warm(read(body)?)),
-            Streams::PATH => encode(&read::<Streams>(body).map(|Streams| self.handler.streams())?),
-            Covers::PATH => encode(&self.handler.covers(read::<Covers>(body)?.stream_arn).await),
+            Marks::PATH => encode(&self.answer_marks(read(body)?).await),
             _ => return None,
         })
+    }
+
+    async fn answer_marks(&self, asked: Marks) -> Option<MarkList> {
+        let marks = self.handler.marks(asked.wants_position)?;
+        self.cluster.sessions.carried_out_by(asked.session).await.then_some(marks)
     }
 }
 

@@ -342,6 +342,17 @@ impl ReplicaSessions {
         true
     }
 
+    /// Waits until the session `id` has applied all changes published so far. Returns `false` if it ends, or takes longer than a lease.
+    pub(crate) async fn carried_out_by(&self, id: u64) -> bool {
+        let Some(session) = self.session(id) else { return false };
+        // A replica that catches up is sent what it has missed after later changes.
+        let was_in_sync = session.is_in_sync();
+        let (last, mut done) = (session.last_change(), session.done.subscribe());
+        let applied = timeout_at(Instant::now() + LEASE, done.wait_for(|done| *done >= last));
+        let has_applied = matches!(applied.await, Ok(Ok(_)));
+        was_in_sync && has_applied && !session.has_ended()
+    }
+
     /// A replica joins. `None`: this node is not the primary, or the message is a copy. A second
     /// session with one id would number its changes from 1 again, and the replica would skip them.
     ///

@@ -32,18 +32,21 @@ pub(crate) struct SnapshotFollower {
     pub(crate) tasks: TaskOwner,
 }
 
-/// A load balancer of AWS may have a Stator behind it, so only the hosts of DynamoDB itself are ruled out.
-pub(crate) fn may_have_snapshot(endpoint: &Uri, key: &AccessKey) -> bool {
+/// Whether the endpoint is DynamoDB itself. A load balancer of AWS may have a Stator behind it.
+pub(crate) fn is_amazon(endpoint: &Uri) -> bool {
     let host = endpoint.host().unwrap_or_default();
-    let is_amazon = AMAZON_DOMAINS.iter().any(|domain| host.ends_with(domain))
-        && host.split('.').any(|label| matches!(label, "dynamodb" | "dynamodb-fips" | "ddb"));
-    !is_amazon && !is_issued_key_id(&key.id)
+    AMAZON_DOMAINS.iter().any(|domain| host.ends_with(domain))
+        && host.split('.').any(|label| matches!(label, "dynamodb" | "dynamodb-fips" | "ddb"))
+}
+
+pub(crate) fn may_have_snapshot(endpoint: &Uri, key: &AccessKey) -> bool {
+    !is_amazon(endpoint) && !is_issued_key_id(&key.id)
 }
 
 /// Whether a refused poll shows an upstream without snapshots. `has_policies` is `None` before the first snapshot.
 ///
 /// An upstream can go back to a release without the route only while it has no policies. After that, a 404 comes from a proxy.
-fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
+pub(crate) fn means_absent(status: StatusCode, has_policies: Option<bool>) -> bool {
     match has_policies {
         Some(has_policies) => status == StatusCode::NOT_FOUND && !has_policies,
         None => !matches!(status.as_u16(), 426 | 429 | 502..=504),

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::json;
 use stator_access::{Service, not_verified};
 use stator_audit::Source;
+use stator_dax_cache::CacheKey;
 use stator_dax_cache::lifetimes::TtlAttribute;
+use stator_dax_cluster::ChangeSource;
 use stator_dax_codec::message::{decode, encode};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Question;
@@ -29,8 +31,8 @@ use super::Clients;
 use crate::access::Decider;
 use crate::operations::{Call, Proxy};
 use crate::sidecar::{
-    ENCRYPTED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation, Permit,
-    SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
+    ENCRYPTED_HEADER, FED_HEADER, FRESH_QUERIES_HEADER, Feed, FeedRequest, Invalidation,
+    PAUSED_HEADER, Permit, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 
 const BODY_BYTES_MAX: usize = 1_024 + TABLE_NAMES_BYTES_MAX;
@@ -109,7 +111,14 @@ impl SidecarService {
             StatusCode::BAD_REQUEST
         })?;
         proxy.metrics.feed_requests.inc();
-        let serving = || proxy.mode.may_hit(Instant::now());
+        let mut paused = Some(Vec::new());
+        let serving = || {
+            let now = Instant::now();
+            if let Some(coherence) = &proxy.coherence {
+                paused = coherence.paused_tables(now);
+            }
+            paused.is_some() && proxy.mode.may_hit(now)
+        };
         // Changed rights invalidate the cursor. So the sidecar drops the entries whose changes were hidden from it.
         let rights = decider.as_ref().map_or(0, Decider::rights_hash);
         if let Some(cursor) = &mut request.cursor {
@@ -135,10 +144,22 @@ impl SidecarService {
         if proxy.policies.view().is_some_and(|view| view.is_encrypted) {
             response.headers_mut().insert(ENCRYPTED_HEADER, HeaderValue::from_static("true"));
         }
-        if proxy.settings.fresh_queries {
-            response.headers_mut().insert(FRESH_QUERIES_HEADER, HeaderValue::from_static("true"));
+        add_page_rules(proxy, response.headers_mut());
+        for id in paused.into_iter().flatten() {
+            let id = HeaderValue::try_from(Uuid::from_bytes(*id.as_bytes()).to_string());
+            response.headers_mut().append(PAUSED_HEADER, id.expect("a UUID is ASCII"));
         }
         Ok(response)
+    }
+}
+
+/// Tells a sidecar which writes end the pages of this node.
+fn add_page_rules(proxy: &Proxy, headers: &mut HeaderMap) {
+    if proxy.has_fresh_queries() {
+        headers.insert(FRESH_QUERIES_HEADER, HeaderValue::from_static("true"));
+    }
+    if proxy.coherence.as_ref().is_some_and(|coherence| coherence.source() == ChangeSource::Feed) {
+        headers.insert(FED_HEADER, HeaderValue::from_static("true"));
     }
 }
 
@@ -223,6 +244,10 @@ async fn visible(
     for change in changes {
         tokio::task::consume_budget().await;
         if let Invalidation::Key { key, .. } = &change {
+            // The pages of such a sidecar live for only a second.
+            if CacheKey::from_bytes(key).is_some_and(|(_, key)| key.index_key().is_some()) {
+                continue;
+            }
             let Some((id, key)) = key.split_first_chunk::<16>() else { continue };
             let item = tables
                 .get(id)

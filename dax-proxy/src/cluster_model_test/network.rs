@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use stator_dax_cluster::forward::{Forward, ForwardError, Forwarded, Purpose};
 use stator_dax_cluster::message::{
-    AllLists, Applied, Apply, Call as _, Clock, Covers, Doubt, Freed, Greeting, Hello, Profile,
-    Renew, Renewal, Replicate, Resigned, Resume, Settle, Settled, Streams, Vouch, Warm,
+    AllLists, Applied, Apply, Call as _, Clock, Doubt, Freed, Greeting, Hello, Profile, Renew,
+    Renewal, Replicate, Resigned, Resume, Settle, Settled, Vouch, Warm,
 };
 use stator_dax_cluster::peer::Peer;
 use stator_dax_cluster::peer_server::PeerServer;
@@ -26,8 +26,7 @@ use super::api_server::ApiServer;
 use super::upstream::way;
 
 /// The calls that release 0.4 lacks.
-const NEW_CALLS: [&str; 6] =
-    [Resigned::PATH, Freed::PATH, Doubt::PATH, Warm::PATH, Streams::PATH, Covers::PATH];
+const NEW_CALLS: [&str; 4] = [Resigned::PATH, Freed::PATH, Doubt::PATH, Warm::PATH];
 
 /// The calls that release 0.5 lacks, too.
 const NEWEST_CALLS: [&str; 5] =

@@ -63,12 +63,16 @@ impl Node {
         let peers = Arc::clone(&publisher) as Arc<dyn TablePeers>;
         let tables = Tables::with_peers(Some(peers), Arc::clone(&upstream), tasks.clone());
         let queries = Some(QueryCache::new(Box::new(MokaStore::new(1 << 20, None))));
-        let rules = PageRules {
-            is_fresh: network.mistake != Some(Mistake::WritesEndNoPages),
-            is_coherent: false,
-        };
-        let caches =
-            LocalCaches::new(Arc::clone(&items), queries.clone(), rules, Arc::clone(&tables), feed);
+        let is_fresh = network.mistake != Some(Mistake::WritesEndNoPages);
+        let rules = PageRules { is_fresh, is_coherent: false };
+        let caches = LocalCaches::new(
+            Arc::clone(&items),
+            queries.clone(),
+            rules,
+            Arc::clone(&tables),
+            feed,
+            None,
+        );
         let caches: Arc<dyn Caches> = match network.mistake {
             Some(Mistake::SessionsBeginWithWhatWasHeld) => Arc::new(NothingDropped(caches)),
             _ => Arc::new(caches),
@@ -94,7 +98,7 @@ impl Node {
             items,
             queries,
             metrics: Arc::new(Metrics::default()),
-            stream_invalidation: None,
+            coherence: None,
             mode: Mode::Member { cluster: Arc::clone(&cluster), lease_table: None },
             strong_fills: network.mistake != Some(Mistake::FillsReadAnyReplica),
             policies: Policies::new(State::Absent, Arc::new(SystemWallClock)),

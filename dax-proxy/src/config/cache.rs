@@ -10,13 +10,16 @@ use stator_kit::memory::MemoryArgs;
 use super::{ConfigError, checked_upstream, table_name};
 use crate::run::{CacheOptions, CoherenceOptions, TableTtls};
 
+/// The TTL of items and pages in DAX.
+const DEFAULT_TTL_MILLIS: u64 = 300_000;
+
 /// The flags that set the size and the consistency of the caches.
 #[derive(Args, Clone, Debug)]
 pub struct CacheArgs {
     #[command(flatten)]
     size: SizeArgs,
-    /// Read the stream of every table that has one, and invalidate items changed by other writers, within a second. Tables
-    /// without a stream are cached as usual. Needs consistent fills.
+    /// Show writes that bypass the cache within a second. Stator reports those of every table. With another upstream, the cache
+    /// reads the stream of every table that has one. A table has no hits while its changes are not known. Needs consistent fills.
     #[arg(long, env = "STATOR_COHERENT", value_parser = BoolishValueParser::new())]
     coherent: bool,
     /// Endpoint of the upstream's streams. The default is the upstream's endpoint, with the prefix `streams.` for Amazon
@@ -27,7 +30,7 @@ pub struct CacheArgs {
     /// bring back the old item, for one TTL.
     #[arg(long, env = "STATOR_FILL_CONSISTENCY", default_value = "strong")]
     fill_consistency: FillConsistency,
-    /// Let a Query of a table or a local index see every write that was acknowledged through the cache. A miss then reads
+    /// Let a Query of a table or a local index, and a Scan of a table, see every write that was acknowledged through the cache. A miss then reads
     /// strongly consistently, which doubles its cost. Set it on all nodes; sidecars follow them.
     #[arg(long, env = "STATOR_FRESH_QUERIES", value_parser = BoolishValueParser::new())]
     fresh_queries: bool,
@@ -42,11 +45,13 @@ pub struct SizeArgs {
           value_parser = clap::value_parser!(u64).range(1024 * 1024..))]
     cache_size_bytes: u64,
     /// Milliseconds that an item is served after it was read or written; 0: until it is evicted (DAX: record-ttl-millis).
-    #[arg(long, env = "STATOR_ITEM_TTL_MILLIS", default_value_t = 300_000)]
-    item_ttl_millis: u64,
+    /// The default is 300000, but a cache node with --coherent in front of Stator has no limit.
+    #[arg(long, env = "STATOR_ITEM_TTL_MILLIS")]
+    item_ttl_millis: Option<u64>,
     /// Milliseconds that a page of Query or Scan is served; 0: pages are not cached (DAX: query-ttl-millis).
-    #[arg(long, env = "STATOR_QUERY_TTL_MILLIS", default_value_t = 300_000)]
-    query_ttl_millis: u64,
+    /// The default is 300000, but a cache node with --coherent in front of Stator has no limit.
+    #[arg(long, env = "STATOR_QUERY_TTL_MILLIS")]
+    query_ttl_millis: Option<u64>,
     /// Another --item-ttl-millis for single tables: TABLE=MILLIS, separated by commas.
     #[arg(long, env = "STATOR_TABLE_ITEM_TTL_MILLIS", value_delimiter = ',', value_parser = table_ttl)]
     table_item_ttl_millis: Vec<(String, u64)>,
@@ -86,7 +91,11 @@ impl CacheArgs {
             return Err(ConfigError::CoherentFills);
         }
         let streams = self.streams_upstream.clone();
-        Ok(Some(CoherenceOptions { streams: streams.map(checked_upstream).transpose()? }))
+        Ok(Some(CoherenceOptions {
+            is_item_ttl_default: self.size.item_ttl_millis.is_none(),
+            is_query_ttl_default: self.size.query_ttl_millis.is_none(),
+            streams: streams.map(checked_upstream).transpose()?,
+        }))
     }
 
     pub(super) fn options(self) -> Result<CacheOptions, ConfigError> {
@@ -112,8 +121,8 @@ impl SizeArgs {
         } = self;
         Ok(CacheOptions {
             size_bytes: cache_size_bytes,
-            item_ttl: ttl(item_ttl_millis),
-            query_ttl: ttl(query_ttl_millis),
+            item_ttl: ttl(item_ttl_millis.unwrap_or(DEFAULT_TTL_MILLIS)),
+            query_ttl: ttl(query_ttl_millis.unwrap_or(DEFAULT_TTL_MILLIS)),
             item_ttls: by_table("--table-item-ttl-millis", table_item_ttl_millis)?,
             query_ttls: by_table("--table-query-ttl-millis", table_query_ttl_millis)?,
             fresh_queries: false,

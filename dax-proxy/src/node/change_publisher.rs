@@ -75,6 +75,7 @@ impl TablePeers for ChangePublisher {
                         body: body.into(),
                         request_id: None,
                         is_repeated: false,
+                        versions: None,
                     };
                     Some(Err(TableError::Refused(answer)))
                 }

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use stator_dax_cache::lifetimes::LATE_WRITES_WITHIN;
 use stator_dax_cache::store::Scan;
 use stator_dax_cache::{
-    CacheKey, CachedItem, EntryCopy, ItemCache, QueryCache, QueryPage, TableHandle, TableId,
-    WriteOutcome,
+    CacheKey, CachedItem, CopiedScope, EntryCopy, ItemCache, QueryCache, QueryPage, TableHandle,
+    TableId, WriteOutcome,
 };
 use stator_dax_cluster::{CacheChange, Caches, PageRules};
 use stator_dax_codec::message::{decode, encode};
@@ -18,6 +18,7 @@ use stator_dax_upstream::Tables;
 use stator_dax_upstream::answer::Failure;
 use tokio::time::Instant;
 
+use crate::coherence::Coherence;
 use crate::sidecar::{Feed, Image, Invalidation};
 
 /// Tables whose entries the primary has sent, and whose handles are kept for that reason.
@@ -31,6 +32,7 @@ pub(crate) struct LocalCaches {
     page_rules: PageRules,
     tables: Arc<Tables>,
     feed: Arc<Feed>,
+    coherence: Option<Arc<Coherence>>,
     /// Handles of the tables whose entries the primary has sent. They keep those entries until a client of this node uses the
     /// table.
     sent_tables: Mutex<BTreeMap<TableId, TableHandle>>,
@@ -43,8 +45,9 @@ impl LocalCaches {
         page_rules: PageRules,
         tables: Arc<Tables>,
         feed: Arc<Feed>,
+        coherence: Option<Arc<Coherence>>,
     ) -> Self {
-        Self { items, queries, page_rules, tables, feed, sent_tables: Mutex::default() }
+        Self { items, queries, page_rules, tables, feed, coherence, sent_tables: Mutex::default() }
     }
 
     /// The handle of the table that an entry belongs to. `None`: there are too many tables, and no client uses this one.
@@ -63,6 +66,9 @@ impl LocalCaches {
         };
         if key.is_page() {
             let page = value.and_then(|value| decode::<(_, Vec<u8>)>(value).ok());
+            // Release 0.5 lets a Scan live to its TTL, also with fresh queries.
+            let has_ttl_pages = self.page_rules == PageRules::default();
+            let page = page.filter(|(scope, _)| has_ttl_pages || *scope != CopiedScope::Ttl);
             if let (Some(queries), Some((scope, body))) = (&self.queries, page) {
                 let page = QueryPage::new(body.into_boxed_slice().into());
                 queries.store_copy(&table, &key, (page, scope, age), now);
@@ -117,6 +123,7 @@ impl Caches for LocalCaches {
 
     fn identify_again(&self) {
         self.tables.identify_again();
+        self.coherence.iter().for_each(|coherence| coherence.forget_primary());
     }
 
     fn doubt(&self, change: &CacheChange, now: Instant) {
@@ -164,6 +171,7 @@ impl Caches for LocalCaches {
             CacheChange::DropAll => {
                 self.tables.forget_all();
                 self.sent_tables.lock().clear();
+                self.coherence.iter().for_each(|coherence| coherence.forget_primary());
             }
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use stator_access::{Identity, Requester, Route, not_verified};
-use stator_dax_cluster::{Forward, PeerHandler, Purpose, TableIdentity};
+use stator_dax_cluster::{Forward, MarkList, PeerHandler, Purpose, TableIdentity};
 use stator_dax_codec::native::AttributeList;
 use stator_dax_upstream::answer::{Answer, throttled};
 use stator_dax_upstream::{Sender, TableError};
@@ -97,21 +97,9 @@ impl PeerHandler for PeerRequests {
         self.lists.after(id)
     }
 
-    fn streams(&self) -> Vec<String> {
-        self.proxy.stream_invalidation.iter().flat_map(|streams| streams.table_names()).collect()
-    }
-
-    fn covers(&self, stream_arn: String) -> BoxFuture<'static, bool> {
-        let proxy = Arc::clone(&self.proxy);
-        Box::pin(async move {
-            let (Some(streams), Some(cluster)) = (&proxy.stream_invalidation, proxy.mode.cluster())
-            else {
-                return false;
-            };
-            streams.read_to_end(&stream_arn).await
-                && cluster.sessions.carried_out().await
-                && cluster.is_primary()
-        })
+    fn marks(&self, with_position: bool) -> Option<MarkList> {
+        let coherence = self.proxy.coherence.as_ref().filter(|_| self.proxy.is_holder())?;
+        Some(coherence.marks(with_position))
     }
 
     fn identify(&self, name: String) -> BoxFuture<'static, TableIdentity> {
@@ -126,6 +114,9 @@ impl PeerHandler for PeerRequests {
             }
             match proxy.tables.get(&name, Instant::now()).await {
                 Ok(table) => {
+                    if let Some(coherence) = &proxy.coherence {
+                        coherence.await_first_mark(&table).await;
+                    }
                     let schema = &table.key_schema;
                     let attribute = |key: &KeyAttribute| {
                         (key.name.clone(), key.scalar_type.as_str().to_owned())

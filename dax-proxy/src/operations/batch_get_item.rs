@@ -190,7 +190,13 @@ impl Proxy {
             let responses = members.get("Responses").unwrap_or("{}");
             let unprocessed = members.get("UnprocessedKeys").unwrap_or("{}");
             for (part, may_store) in request.cached.iter_mut().zip(may_store) {
-                distribute(part, responses, unprocessed, may_store.then_some(age), now)?;
+                distribute(
+                    part,
+                    &answered,
+                    (responses, unprocessed),
+                    may_store.then_some(age),
+                    now,
+                )?;
             }
             Some(())
         });
@@ -239,8 +245,8 @@ fn found(request: BatchRequest<'_>, fetched: Option<UpstreamAnswer>) -> Found {
 /// unprocessed, it has no item. Without `stored_with`, nothing is stored.
 fn distribute(
     part: &mut TablePart<'_>,
-    responses: &str,
-    unprocessed: &str,
+    answered: &UpstreamAnswer,
+    (responses, unprocessed): (&str, &str),
     stored_with: Option<Age>,
     now: Instant,
 ) -> Option<()> {
@@ -255,6 +261,7 @@ fn distribute(
             }
             KeyState::Leads(ticket) => {
                 let item = items.remove(&key.cache_key).unwrap_or(CachedItem::Absent);
+                let ticket = ticket.versioned(answered.version_of(&key.cache_key));
                 match stored_with {
                     Some(age) => ticket.aged(age).finish(Ok(item.clone()), now),
                     None => ticket.finish_without_storing(Ok(item.clone()), now),

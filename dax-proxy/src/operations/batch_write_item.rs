@@ -103,7 +103,10 @@ impl Proxy {
                 let mut changes = self.changes_of_keys(keys);
                 for write in fenced {
                     let may_store = write.may_store && !answered.is_repeated;
-                    Fenced { may_store, ..write }.finish(unprocessed.as_deref(), now);
+                    let version = answered.version_of(write.ticket.key());
+                    let ticket = write.ticket.versioned(version);
+                    Fenced { ticket, image: write.image, may_store }
+                        .finish(unprocessed.as_deref(), now);
                 }
                 for (name, table) in &tables {
                     changes.extend(self.drop_successor(name, table));

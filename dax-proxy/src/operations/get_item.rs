@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use stator_change_feed::Version;
 use stator_dax_cache::item_cache::{FillResult, joined};
 use stator_dax_cache::{Age, CacheKey, CachedItem, FillStart, item_key};
 use stator_dax_cluster::Fill;
@@ -40,7 +41,7 @@ impl Proxy {
         let now = Instant::now();
         if !self.mode.may_hit(now) {
             let place = self.place(call, Need::Fill).await?;
-            let (result, _) = self.fetch_item(&entry, call).await;
+            let (result, ..) = self.fetch_item(&entry, call).await;
             return place
                 .end_with_result(self.fetched(entry, result, CacheOutcome::Bypass))
                 .map(Read::Found);
@@ -96,13 +97,13 @@ impl Proxy {
                 }
                 FillStart::Lead(ticket) => {
                     let may_store = table.may_store();
-                    let (result, age) = self.fetch_item(entry, call).await;
+                    let (result, age, version) = self.fetch_item(entry, call).await;
                     if result.as_ref().is_err_and(Failure::refuses_sender) {
                         return result;
                     }
                     let now = Instant::now();
                     match may_store {
-                        true => ticket.aged(age).finish(result.clone(), now),
+                        true => ticket.aged(age).versioned(version).finish(result.clone(), now),
                         false => ticket.finish_without_storing(result.clone(), now),
                     }
                     return result;
@@ -125,7 +126,11 @@ impl Proxy {
     }
 
     /// Reads the whole item from the primary or the upstream.
-    async fn fetch_item(&self, entry: &Entry<'_>, call: &Call) -> (FillResult<Failure>, Age) {
+    async fn fetch_item(
+        &self,
+        entry: &Entry<'_>,
+        call: &Call,
+    ) -> (FillResult<Failure>, Age, Option<Version>) {
         let key = item_json(&entry.primary_key.to_item(&entry.table.key_schema));
         let body = |is_strong| {
             let mut body = ObjectWriter::new();
@@ -147,11 +152,12 @@ impl Proxy {
                 Age::default(),
             ),
         };
+        let version = answered.as_ref().ok().and_then(|answered| answered.version_of(&entry.key));
         let item = answered.and_then(|answered| match answered.is_success() {
             true => item_of_answer(&answered, "Item"),
             false => Err(Failure::Refused(answered)),
         });
-        (item, age)
+        (item, age, version)
     }
 }
 

@@ -32,7 +32,7 @@ fn proxy(listener: &std::net::TcpListener) -> Arc<Proxy> {
     let upstream = Upstream::new(options, clock, &mut Registry::default(), &tasks).unwrap();
     let upstream = Arc::new(upstream);
     Arc::new(Proxy {
-        stream_invalidation: None,
+        coherence: None,
         mode: Mode::Single,
         tables: Tables::new(Arc::clone(&upstream), tasks.clone()),
         upstream,

@@ -14,7 +14,7 @@ use stator_model::ErrorCode;
 use tokio::time::Instant;
 
 use super::limits::Need;
-use super::page_plan::Source;
+use super::page_plan::{PageMode, Reading, Source};
 use super::reads::Read;
 use super::reads::{Content, Found};
 use super::{Call, Proxy};
@@ -65,7 +65,7 @@ impl Proxy {
     ) -> Result<Read, Refusal> {
         let queries = |now| self.queries.as_ref().filter(|_| is_admitted && self.mode.may_hit(now));
         // A fresh Query is read consistently even without the cache. The upstream authorises it as its caller's request.
-        if queries(Instant::now()).is_none() && !self.settings.fresh_queries {
+        if queries(Instant::now()).is_none() && !self.has_fresh_queries() {
             return Ok(Read::Passed(self.pass(call).await));
         }
         let Some(table) = self.table(&asked.table, Instant::now()).await? else {
@@ -94,12 +94,13 @@ impl Proxy {
     /// upstream's own answer, which has the capacity that it has consumed.
     async fn fill_page(&self, miss: &Miss<'_>) -> Result<Read, Refusal> {
         let Miss { call, asked, table, entry } = *miss;
-        let (mode, index) = (self.page_mode(), asked.index.as_deref());
-        let mut plan = mode.plan(|| Source::of(call, table, index));
+        let (mut mode, index) = (self.page_mode(), asked.index.as_deref());
+        let (source, is_fed) = (|| Source::of(call, table, index), table.handle.is_fed());
+        let mut plan = mode.plan(source, is_fed);
         let mut has_refused_strong = false;
         loop {
             let start = entry.map(|(queries, key, ttl)| {
-                queries.start_fill(&table.handle, key, plan.scope, ttl, Instant::now())
+                queries.start_fill(&table.handle, key, plan.fill, ttl, Instant::now())
             });
             let ticket = match start {
                 None => None,
@@ -112,16 +113,26 @@ impl Proxy {
                     None => continue,
                 },
             };
-            let answered = self.read_page(miss, plan.is_strong).await;
+            let answered = self.read_page(miss, plan.reading).await;
             match (&answered, index) {
                 (Err(failure), _) if failure.refuses_sender() => {
                     return Err(failure.clone().into());
                 }
                 // A global index refuses consistent reads. If the request has another mistake, the next answer says so.
                 (Err(Failure::Refused(refusal)), Some(_))
-                    if plan.is_strong && refusal.is_error(ErrorCode::ValidationException) =>
+                    if plan.reading == Reading::Strong
+                        && refusal.is_error(ErrorCode::ValidationException) =>
                 {
-                    (plan, has_refused_strong) = (mode.plan(|| Source::GlobalIndex), true);
+                    plan = mode.plan(|| source().as_global(), is_fed);
+                    has_refused_strong = true;
+                    continue;
+                }
+                // During an upgrade, a storage node of release 0.5 may answer. It has not read the page as the feed needs it.
+                (Ok(answered), _)
+                    if plan.reading == Reading::Current && answered.versions.is_none() =>
+                {
+                    mode = PageMode::Undecided { is_fresh: true };
+                    plan = mode.plan(source, is_fed);
                     continue;
                 }
                 (Ok(_), Some(index)) if has_refused_strong => table.handle.note_global(index),
@@ -138,19 +149,26 @@ impl Proxy {
         }
     }
 
-    /// Sends the client's own request, which is eventually consistent unless `is_strong` is set.
-    async fn read_page(&self, miss: &Miss<'_>, is_strong: bool) -> Result<UpstreamAnswer, Failure> {
+    /// Sends the client's own request, with the consistency of `reading`.
+    async fn read_page(
+        &self,
+        miss: &Miss<'_>,
+        reading: Reading,
+    ) -> Result<UpstreamAnswer, Failure> {
         let Call { sender, operation, body, memory, .. } = miss.call;
-        let body = match is_strong {
-            true => {
+        let body = match reading {
+            Reading::Strong => {
                 let members = Members::parse(body).expect("the request was parsed or translated");
                 members.with(&[("ConsistentRead", Some(b"true"))]).into()
             }
-            false => body.clone(),
+            Reading::Eventual | Reading::Current => body.clone(),
         };
-        let answered =
-            self.upstream.call_within(sender, *operation, body, AnswerMemory::Read(memory));
-        let answered = answered.await.map_err(Failure::Upstream)?;
+        let (upstream, memory) = (&self.upstream, AnswerMemory::Read(memory));
+        let answered = match reading {
+            Reading::Current => upstream.read_current(sender, *operation, body, memory).await,
+            _ => upstream.call_within(sender, *operation, body, memory).await,
+        };
+        let answered = answered.map_err(Failure::Upstream)?;
         self.note_error(&miss.asked.table, &answered);
         match answered.is_success() {
             true => Ok(answered),

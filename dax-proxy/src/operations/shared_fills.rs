@@ -50,6 +50,7 @@ impl Proxy {
                 body: body.into(),
                 request_id: forwarded.request_id,
                 is_repeated: false,
+                versions: None,
             }),
             Err(_) => Err(Failure::Upstream(stator_dax_upstream::UpstreamError::NoMemory)),
         };

@@ -26,19 +26,27 @@ pub(crate) struct TableSettings {
     pub(crate) item_ttl: Option<Duration>,
     pub(crate) item_ttls: TableTtls,
     pub(crate) query_ttls: TableTtls,
+    /// Whether `item_ttl` is only the default, which does not apply under the change feed.
+    pub(crate) is_item_ttl_default: bool,
+    /// The same for `query_ttl`.
+    pub(crate) is_query_ttl_default: bool,
     /// Whether a Query sees every acknowledged write.
     pub(crate) fresh_queries: bool,
 }
 
 impl Proxy {
     /// Returns how this table is cached. Every request calls it for every table that it uses. The first call for each
-    /// description of a table starts the background work, and later ones cost two atomic loads.
+    /// description of a table starts the background work, and later ones cost one atomic load.
     pub(super) fn use_table<'t>(&self, table: &'t Table) -> &'t TableUse {
-        if let Some(stream_invalidation) = &self.stream_invalidation {
-            stream_invalidation.watch(table);
-        }
         table.in_use.get_or_init(|| {
+            if let Some(coherence) = &self.coherence {
+                coherence.follow(table);
+            }
             let (settings, lifetimes) = (&self.settings, table.handle.lifetimes());
+            lifetimes.set_defaults(
+                settings.is_item_ttl_default && !settings.item_ttls.contains_key(&table.name),
+                settings.is_query_ttl_default && !settings.query_ttls.contains_key(&table.name),
+            );
             lifetimes.set_ttl(*settings.item_ttls.get(&table.name).unwrap_or(&settings.item_ttl));
             self.tasks.spawn_background("TTL attribute", self.learn_ttl_attribute(table));
             let query_ttl = *settings.query_ttls.get(&table.name).unwrap_or(&settings.query_ttl);

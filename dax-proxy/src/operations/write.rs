@@ -94,6 +94,7 @@ impl Proxy {
                 .await;
             let failed =
                 answered.as_ref().ok().and_then(|answered| failed_condition(&body, answered));
+            let version = answered.as_ref().ok().and_then(|it| it.version_of(ticket.key()));
             let (outcome, answer) = match answered {
                 Ok(answered) if answered.is_success() => on_success(answered),
                 Ok(answered) => {
@@ -112,7 +113,7 @@ impl Proxy {
             };
             let mut changes = proxy.changes_of_keys([ticket.key()]);
             let tenure = proxy.tenure();
-            ticket.finish(outcome, Instant::now());
+            ticket.versioned(version).finish(outcome, Instant::now());
             changes.extend(proxy.drop_successor(&table_name, &table));
             if let Some(failed) = &failed {
                 proxy.note_failed_condition(&table, &primary_key, failed);

@@ -13,13 +13,13 @@ use stator_dax_upstream::{
 
 use super::reclaim::reclaim;
 use super::{Base, CacheOptions, CoherenceOptions, Options, PrimaryOptions, UpstreamKey};
-use crate::access::{Auditor, Policies, SnapshotFollower, State, may_have_snapshot};
+use crate::access::{Auditor, Policies, SnapshotFollower, State, is_amazon, may_have_snapshot};
+use crate::coherence::{Coherence, CoherenceParts, streams_endpoint};
 use crate::metrics::{SidecarCollector, UsageCollector};
 use crate::mode::Mode;
 use crate::node::ChangePublisher;
 use crate::operations::{Limits, Proxy, TableSettings};
 use crate::sidecar::{Feed, FeedReader};
-use crate::stream_invalidation::{StreamInvalidation, streams_endpoint};
 
 /// The endpoints behind the caches.
 pub(super) struct Upstreams {
@@ -46,7 +46,7 @@ impl Upstreams {
             authorities: options.upstream_ca_file.clone(),
         };
         let streams = match &options.coherence {
-            Some(CoherenceOptions { streams }) => {
+            Some(CoherenceOptions { streams, .. }) => {
                 let endpoint = streams.clone();
                 let endpoint = endpoint.unwrap_or_else(|| streams_endpoint(&options.upstream));
                 let endpoints = match endpoint == options.upstream {
@@ -75,7 +75,9 @@ pub(super) struct Caches {
     pub(super) feed: Arc<Feed>,
     /// Only in a sidecar.
     feed_reader: Option<Arc<FeedReader>>,
-    stream_invalidation: Option<Arc<StreamInvalidation>>,
+    pub(super) coherence: Option<Arc<Coherence>>,
+    /// Whether the item TTL and the query TTL are only defaults.
+    has_default_ttls: (bool, bool),
     upstream: Arc<Upstream>,
 }
 
@@ -87,7 +89,10 @@ impl Caches {
         let publisher =
             ChangePublisher::new(Arc::new(ReplicaSessions::default()), Arc::clone(&feed));
         let observer = Arc::clone(&publisher) as Arc<dyn Observer>;
-        let (items, queries) = item_and_query_cache(&options.cache, observer);
+        let has_default_ttls =
+            options.coherence.as_ref().map(|it| (it.is_item_ttl_default, it.is_query_ttl_default));
+        let has_default_ttls = has_default_ttls.unwrap_or_default();
+        let (items, queries) = item_and_query_cache(&options.cache, has_default_ttls, observer);
         base.registry.register_collector(Box::new(UsageCollector {
             items: Arc::clone(&items),
             queries: queries.clone(),
@@ -111,19 +116,18 @@ impl Caches {
                 Arc::clone(&base.metrics),
             ))
         });
-        let stream_invalidation = streams.map(|streams| {
-            StreamInvalidation::new(
-                streams,
-                Arc::clone(&tables),
-                Arc::clone(&items),
-                Arc::clone(&base.metrics),
-                base.tasks.clone(),
-            )
+        let coherence = streams.map(|streams| {
+            Coherence::new(CoherenceParts {
+                feed: (!is_amazon(&options.upstream)).then(|| Arc::clone(&upstream)),
+                streams: Arc::new(streams),
+                tables: Arc::clone(&tables),
+                items: Arc::clone(&items),
+                sidecars: Arc::clone(&feed),
+                metrics: Arc::clone(&base.metrics),
+            })
         });
-        let page_rules = PageRules {
-            is_fresh: options.cache.fresh_queries,
-            is_coherent: stream_invalidation.is_some(),
-        };
+        let page_rules =
+            PageRules { is_fresh: options.cache.fresh_queries, is_coherent: coherence.is_some() };
         let lease_table = match options.cluster.as_ref().map(|cluster| &cluster.primary) {
             Some(PrimaryOptions::Table { table, .. }) => Some(table.clone()),
             _ => None,
@@ -137,7 +141,8 @@ impl Caches {
             publisher,
             feed,
             feed_reader,
-            stream_invalidation,
+            coherence,
+            has_default_ttls,
             upstream,
         }
     }
@@ -184,9 +189,8 @@ impl Caches {
     ) -> Arc<Proxy> {
         let stalls = Arc::<Stalls>::default();
         base.spawn_until_stopped("stalls", Arc::clone(&stalls).watch(base.tasks.clone()));
-        if let (Some(streams), Some(cluster)) = (self.stream_invalidation.clone(), cluster.clone())
-        {
-            base.spawn_until_stopped("streams of the primary", streams.follow_primary(cluster));
+        if let Some(coherence) = self.coherence.clone() {
+            base.spawn_until_stopped("coherence", coherence.run(cluster.clone()));
         }
         let limits =
             Limits::new(options.requests_max, cluster.is_some(), base.metrics.admission.clone());
@@ -204,7 +208,7 @@ impl Caches {
             items: Arc::clone(&self.items),
             queries: self.queries.clone(),
             metrics: Arc::clone(&base.metrics),
-            stream_invalidation: self.stream_invalidation.clone(),
+            coherence: self.coherence.clone(),
             mode,
             strong_fills: options.strong_fills,
             policies,
@@ -216,6 +220,8 @@ impl Caches {
                 query_ttl: options.query_ttl,
                 item_ttls: options.item_ttls.clone(),
                 query_ttls: options.query_ttls.clone(),
+                is_item_ttl_default: self.has_default_ttls.0,
+                is_query_ttl_default: self.has_default_ttls.1,
                 fresh_queries: options.fresh_queries,
             },
             limits,
@@ -241,16 +247,20 @@ impl Caches {
 type ItemAndQueryCache = (Arc<ItemCache<Failure>>, Option<Arc<QueryCache<Failure>>>);
 
 /// The two caches have separate room: else a scan of a big table would empty the item cache.
-fn item_and_query_cache(options: &CacheOptions, observer: Arc<dyn Observer>) -> ItemAndQueryCache {
+fn item_and_query_cache(
+    options: &CacheOptions,
+    (items_may_last, pages_may_last): (bool, bool),
+    observer: Arc<dyn Observer>,
+) -> ItemAndQueryCache {
     // A replica holds entries of tables whose names it does not know yet. Until it does, they get the longest TTL.
     let item_ttls: Option<Vec<_>> =
         options.item_ttls.values().chain([&options.item_ttl]).copied().collect();
-    let item_ttl = item_ttls.and_then(|ttls| ttls.into_iter().max());
+    let item_ttl = item_ttls.and_then(|ttls| ttls.into_iter().max()).filter(|_| !items_may_last);
     let page_ttl = options.query_ttls.values().chain([&options.query_ttl]).flatten().max().copied();
     let page_bytes = if page_ttl.is_some() { options.size_bytes / 4 } else { 0 };
     let store = MokaStore::new(options.size_bytes - page_bytes, item_ttl);
     let items = ItemCache::observed(Box::new(store), item_ttl, Some(observer));
-    let queries =
-        page_ttl.map(|ttl| QueryCache::new(Box::new(MokaStore::new(page_bytes, Some(ttl)))));
+    let pages = |ttl| MokaStore::new(page_bytes, Some(ttl).filter(|_| !pages_may_last));
+    let queries = page_ttl.map(|ttl| QueryCache::new(Box::new(pages(ttl))));
     (items, queries)
 }

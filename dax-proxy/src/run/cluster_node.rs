@@ -106,6 +106,7 @@ impl ClusterNode {
                 caches.page_rules,
                 Arc::clone(&caches.tables),
                 Arc::clone(&caches.feed),
+                caches.coherence.clone(),
             )),
             transport: Arc::new(HttpTransport::new(client_tls, &base.tasks)),
             random: Arc::clone(&base.random),

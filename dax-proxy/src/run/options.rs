@@ -44,7 +44,7 @@ pub struct Options {
     pub data_dir: Option<PathBuf>,
     /// The table of the upstream that keeps the attribute lists, for nodes whose directories do not last.
     pub list_table: Option<String>,
-    /// Whether the streams of tables invalidate the caches.
+    /// Whether the cache follows the writes that bypass it.
     pub coherence: Option<CoherenceOptions>,
     /// The size, the TTLs and the read consistency of the caches.
     pub cache: CacheOptions,
@@ -73,8 +73,12 @@ impl From<AccessKey> for UpstreamKey {
 }
 
 /// The coherent mode.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct CoherenceOptions {
+    /// Whether [`CacheOptions::item_ttl`] is only the default, which does not apply under the change feed.
+    pub is_item_ttl_default: bool,
+    /// The same for [`CacheOptions::query_ttl`].
+    pub is_query_ttl_default: bool,
     /// Endpoint of the streams. `None`: the one that belongs to the upstream.
     pub streams: Option<Uri>,
 }

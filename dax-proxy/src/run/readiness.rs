@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::access::Policies;
+use crate::coherence::Coherence;
 
 /// How long a new node stays unready without a session. Cluster DNS usually serves a replaced pod's old address for up to 30 s.
 const SESSION_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -26,6 +27,7 @@ pub(super) struct Dependencies {
     pub(super) policies: Arc<Policies>,
     pub(super) upstream: Arc<Upstream>,
     pub(super) cluster: Option<Arc<Cluster>>,
+    pub(super) coherence: Option<Arc<Coherence>>,
     pub(super) credentials: Option<CredentialsStore>,
     pub(super) lease_table_denied: Gauge,
 }
@@ -64,7 +66,7 @@ impl Dependencies {
         }
     }
 
-    /// Returns the worst problem of a node that serves. A node that must copy the entries again stays ready, because all
+    /// Returns the worst problem of a node that serves, and a paused table. A node that must copy the entries again stays ready, because all
     /// replicas may have to at once, and it fills from the primary meanwhile.
     fn warning(&self) -> Option<String> {
         let denied = (self.lease_table_denied.get() > 0).then_some(LEASE_DENIED);
@@ -86,7 +88,9 @@ impl Dependencies {
                 cluster.is_warming().then(|| "it is copying the primary's entries again".to_owned())
             })
         };
-        fixed.map(str::to_owned).or_else(endpoint).or_else(of_cluster)
+        let of_node = fixed.map(str::to_owned).or_else(endpoint).or_else(of_cluster);
+        let pause = self.coherence.as_ref().and_then(|coherence| coherence.warning());
+        of_node.into_iter().chain(pause).reduce(|one, other| format!("{one}; and {other}"))
     }
 }
 

@@ -101,7 +101,7 @@ impl Feed {
     pub(crate) async fn answer(
         &self,
         request: FeedRequest,
-        serving: impl Fn() -> bool,
+        mut serving: impl FnMut() -> bool,
     ) -> FeedAnswer {
         let wait = Duration::from_millis(u64::from(request.wait_millis)).min(WAIT_MAX);
         let deadline = Instant::now() + wait;

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use stator_dax_cache::hits_until::HitsUntil;
-use stator_dax_cache::{CacheKey, ItemCache, TableId};
+use stator_dax_cache::{CacheKey, ItemCache, TableHandle, TableId};
 use stator_dax_codec::message::{MessageError, decode, encode};
 use stator_dax_upstream::answer::Failure;
 use stator_dax_upstream::{FeedError, Tables, Upstream};
@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
 use super::message::{
-    Cursor, ENCRYPTED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedAnswer, FeedRequest, Image,
-    Invalidation, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
+    Cursor, ENCRYPTED_HEADER, FED_HEADER, FEED_PATH, FRESH_QUERIES_HEADER, FeedAnswer, FeedRequest,
+    Image, Invalidation, PAUSED_HEADER, SNAPSHOT_HEADER, TABLE_NAMES_BYTES_MAX,
 };
 use super::permits::Permits;
 use crate::metrics::Metrics;
@@ -34,9 +34,11 @@ const EVERY: Duration = Duration::from_millis(20);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The same after a refusal: the endpoint may not be a cache node at all.
 const REFUSED_EVERY: Duration = Duration::from_secs(1);
-/// After this time, every node of the cluster knows of a change or serves no hits. A replica that renews its lease
-/// without carrying changes out gets two seconds, and then its lease must run out.
-const SETTLES_AFTER: Duration = Duration::from_secs(4);
+/// After this time, the other nodes almost always have a change that one node has reported. The sidecar then applies it again.
+const USUALLY_SETTLED: Duration = Duration::from_millis(100);
+/// How often the sidecar applies a change once more, each time after [`HEARTBEAT`]. By then every node knows of it, or serves no
+/// hits: a replica that renews its lease without carrying changes out gets two seconds, and then its lease must run out.
+const SETTLING_ROUNDS: u8 = 4;
 /// How long a change waits for the sidecar's own write to the same key, which may be that very change.
 const OWN_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Changes that wait to be carried out again. With more of them, the sidecar drops everything instead.
@@ -48,6 +50,7 @@ pub(crate) struct FeedReader {
     hits: HitsUntil,
     /// Whether the node that last answered has fresh queries.
     fresh_queries: AtomicBool,
+    paused_tables: AtomicUsize,
     upstream: Arc<Upstream>,
     items: Arc<ItemCache<Failure>>,
     tables: Arc<Tables>,
@@ -58,8 +61,14 @@ pub(crate) struct FeedReader {
 #[derive(Default)]
 struct Heard {
     cursor: Option<Cursor>,
-    /// Changes to carry out once more, and when, in that order.
-    settling: VecDeque<(Instant, Invalidation)>,
+    /// Changes to carry out for the second time, and when, in that order.
+    recent: VecDeque<(Instant, Invalidation)>,
+    /// Changes to carry out again after that, with the number of rounds that are left.
+    settling: VecDeque<(Instant, Invalidation, u8)>,
+    /// Whether the node follows the change feed.
+    is_fed: bool,
+    /// The tables that have no progress mark on the node.
+    paused: Vec<TableHandle>,
     /// Changes of keys that this sidecar is writing itself, and how long they wait for that write.
     undecided: Vec<(Instant, Invalidation)>,
 }
@@ -110,6 +119,7 @@ impl FeedReader {
             permits: Permits::default(),
             hits: HitsUntil::never(Instant::now()),
             fresh_queries: AtomicBool::new(false),
+            paused_tables: AtomicUsize::new(0),
             upstream,
             items,
             tables,
@@ -121,8 +131,7 @@ impl FeedReader {
         self.hits.allows(now)
     }
 
-    /// Whether writes end this sidecar's pages. The setting changes only with the node's process, and the sidecar then drops
-    /// all its entries.
+    /// Whether writes end this sidecar's pages. The sidecar drops all its entries when that changes.
     pub(crate) fn has_fresh_queries(&self) -> bool {
         self.fresh_queries.load(Ordering::Acquire)
     }
@@ -167,10 +176,14 @@ impl FeedReader {
                 if answer.headers().contains_key(ENCRYPTED_HEADER) {
                     self.upstream.encrypts.notify_one();
                 }
-                let is_fresh = answer.headers().contains_key(FRESH_QUERIES_HEADER);
-                self.fresh_queries.store(is_fresh, Ordering::Release);
-                let serving = told.serving;
+                self.follow_rules(heard, answer.headers());
+                let (serving, paused) = (told.serving, self.pause(answer.headers()));
                 self.heard(heard, told, snapshot, sent, now);
+                // A table has hits again only now, when its changes are applied.
+                let before = std::mem::replace(&mut heard.paused, paused);
+                let is_paused =
+                    |table: &TableHandle| heard.paused.iter().any(|it| it.id() == table.id());
+                before.iter().filter(|table| !is_paused(table)).for_each(|table| table.mark(None));
                 Outcome::Told { serving }
             }
             Ok((Err(error), _)) => Outcome::Unreadable(error),
@@ -183,6 +196,33 @@ impl FeedReader {
             }
             Err(FeedError::NoAnswer) => Outcome::NoAnswer,
         }
+    }
+
+    /// Takes over the node's rules for pages, and drops what was stored under others.
+    fn follow_rules(&self, heard: &mut Heard, headers: &HeaderMap) {
+        let is_fresh = headers.contains_key(FRESH_QUERIES_HEADER);
+        let is_fed = headers.contains_key(FED_HEADER);
+        let was_fresh = self.fresh_queries.swap(is_fresh, Ordering::AcqRel);
+        let was_fed = std::mem::replace(&mut heard.is_fed, is_fed);
+        self.tables.generations().set_fed(is_fed);
+        if (was_fresh, was_fed) != (is_fresh, is_fed) {
+            self.tables.generations().drop_all();
+        }
+    }
+
+    /// Returns how many tables the node has named as paused in its last answer.
+    pub(crate) fn paused_tables(&self) -> usize {
+        self.paused_tables.load(Ordering::Relaxed)
+    }
+
+    /// Ends the hits of the tables that the node names as paused, and returns them.
+    fn pause(&self, headers: &HeaderMap) -> Vec<TableHandle> {
+        let ids = headers.get_all(PAUSED_HEADER).iter().filter_map(|id| id.to_str().ok());
+        let paused: Vec<_> =
+            ids.map(|id| self.tables.make_handle(TableId::from_text(id))).collect();
+        paused.iter().for_each(TableHandle::end_mark);
+        self.paused_tables.store(paused.len(), Ordering::Relaxed);
+        paused
     }
 
     fn table_names(&self) -> Vec<String> {
@@ -206,6 +246,7 @@ impl FeedReader {
         let FeedAnswer { cursor, serving, whole, changes } = told;
         if !whole {
             debug!("this sidecar has missed changes: it clears its cache");
+            heard.recent.clear();
             heard.settling.clear();
             heard.apply(self, Invalidation::Everything, now);
         }
@@ -242,7 +283,7 @@ impl FeedReader {
                 let held = self.items.held(&table, &key, now);
                 if held.is_some_and(|held| *image != Image::Unknown && Image::of(&held) == *image) {
                     // A page may be older than the item.
-                    return table.end_pages_of(&key);
+                    return table.end_pages_of(&key, now);
                 }
                 self.items.changed_elsewhere(&table, key, now);
             }
@@ -258,7 +299,11 @@ impl Heard {
         if !self.undecided.is_empty() {
             return Duration::ZERO;
         }
-        self.settling.front().map_or(WAIT, |(due, _)| due.saturating_duration_since(now).min(WAIT))
+        let dues = [self.recent.front().map(|it| it.0), self.settling.front().map(|it| it.0)];
+        dues.into_iter()
+            .flatten()
+            .map(|due| due.saturating_duration_since(now))
+            .fold(WAIT, Duration::min)
     }
 
     fn apply(&mut self, feed_reader: &FeedReader, change: Invalidation, now: Instant) {
@@ -267,18 +312,18 @@ impl Heard {
         } else {
             feed_reader.carry_out(&change, now);
         }
-        let due = now + SETTLES_AFTER;
-        if self.settling.len() < SETTLING_MAX {
-            self.settling.push_back((due, change));
+        let due = now + USUALLY_SETTLED;
+        if self.recent.len() + self.settling.len() < SETTLING_MAX {
+            self.recent.push_back((due, change));
         } else {
             self.settling.clear();
+            self.recent.clear();
             feed_reader.carry_out(&Invalidation::Everything, now);
-            self.settling.push_back((due, Invalidation::Everything));
+            self.recent.push_back((due, Invalidation::Everything));
         }
     }
 
-    /// Carries out changes that have waited long enough for the sidecar's own write, and once more those that every
-    /// node knows by now.
+    /// Carries out changes that have waited long enough for the sidecar's own write, and again those that are due.
     fn settle(&mut self, feed_reader: &FeedReader, now: Instant) {
         self.undecided.retain(|(until, change)| {
             let waits = now < *until && feed_reader.is_undecided(change);
@@ -287,8 +332,15 @@ impl Heard {
             }
             waits
         });
-        while let Some((_, change)) = self.settling.pop_front_if(|(due, _)| *due <= now) {
+        while let Some((_, change, rounds)) = self.settling.pop_front_if(|(due, ..)| *due <= now) {
             feed_reader.carry_out(&change, now);
+            self.settling.extend((rounds > 1).then(|| (now + HEARTBEAT, change, rounds - 1)));
+        }
+        // Under the change feed, no node serves an item that was replaced more than a second ago.
+        let rounds = if self.is_fed { 1 } else { SETTLING_ROUNDS };
+        while let Some((_, change)) = self.recent.pop_front_if(|(due, _)| *due <= now) {
+            feed_reader.carry_out(&change, now);
+            self.settling.push_back((now + HEARTBEAT, change, rounds));
         }
     }
 }

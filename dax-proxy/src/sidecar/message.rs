@@ -21,6 +21,11 @@ pub(crate) const ENCRYPTED_HEADER: HeaderName = HeaderName::from_static("x-stato
 pub(crate) const FRESH_QUERIES_HEADER: HeaderName =
     HeaderName::from_static("x-stator-fresh-queries");
 
+/// In an answer of the feed, if the node follows Stator's change feed. It then also reports the keys of global indexes.
+pub(crate) const FED_HEADER: HeaderName = HeaderName::from_static("x-stator-fed");
+/// In an answer of the feed, once for each table that has no progress mark on a coherent node: its id.
+pub(crate) const PAUSED_HEADER: HeaderName = HeaderName::from_static("x-stator-paused");
+
 /// With an issued key, the names of the sidecar's tables follow the [`FeedRequest`]. Other tables are reported only as a whole.
 pub(crate) const TABLE_NAMES_BYTES_MAX: usize = 4_096;
 

@@ -18,7 +18,7 @@ fn of_index(index: &str, pk: &str) -> Value {
     query
 }
 
-/// The attribute `v` in each of four pages at a node: two of the partition key `a`, and two others.
+/// The attribute `v` in each of four pages at a node: two of the partition key `a`, one of another, and a Scan.
 async fn versions(cluster: &Nodes, node: usize) -> Vec<Value> {
     let mut versions = Vec::new();
     for (operation, body) in [
@@ -35,7 +35,8 @@ async fn versions(cluster: &Nodes, node: usize) -> Vec<Value> {
 
 /// Each version of the item is in every page that the upstream answers, so a page shows its age.
 #[tokio::test]
-async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_and_no_others() {
+async fn every_kind_of_write_ends_the_pages_of_its_partition_key_and_of_scans_on_every_node_and_no_others()
+ {
     let cluster = Nodes::start_with(3, Election::Lease, fresh()).await;
     cluster.ready(&[0, 1, 2]).await;
     cluster.upstream.put("orders", item("a", "first"));
@@ -43,7 +44,7 @@ async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_a
         assert_eq!(versions(&cluster, node).await, ["first"; 4]);
     }
     assert_eq!(cluster.upstream.last("Query").body["ConsistentRead"], true);
-    assert_eq!(cluster.upstream.last("Scan").body, json!({"TableName": "orders"}));
+    assert_eq!(cluster.upstream.last("Scan").body["ConsistentRead"], true);
     let put = json!({"TableName": "orders", "Item": item("a", "1")});
     let by_key = json!({"TableName": "orders", "Key": key("a")});
     for (operation, body) in [
@@ -61,7 +62,7 @@ async fn every_kind_of_write_ends_the_pages_of_its_partition_key_on_every_node_a
         cluster.upstream.put("orders", item("a", operation));
         cluster.upstream.next(operation, Behaviour::Answer(200, json!({})));
         assert_eq!(cluster.try_call(1, operation, body).await.unwrap().status, 200);
-        let expected = [operation, operation, "first", "first"];
+        let expected = [operation, operation, "first", operation];
         for node in 0..3 {
             assert_eq!(versions(&cluster, node).await, expected, "at {node}");
         }

@@ -70,7 +70,7 @@ impl Answer {
     }
 
     pub fn passed(answered: UpstreamAnswer, outcome: CacheOutcome) -> Self {
-        let UpstreamAnswer { status, body, request_id, is_repeated } = answered;
+        let UpstreamAnswer { status, body, request_id, is_repeated, versions: _ } = answered;
         Self { status, body, crc32: None, outcome, request_id, is_repeated }
     }
 

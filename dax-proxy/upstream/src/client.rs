@@ -2,15 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT};
 use http::uri::Scheme;
-use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use stator_access::{AS_COMPONENT, CALLER_HEADER, Requester, Service};
+use stator_change_feed::{CURRENT_HEADER, VERSIONS_HEADER};
 use stator_front::Invocation;
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, ClientOptions, HttpClient, Proxies, dial};
@@ -52,11 +54,13 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_COPIES: usize = 3;
 
 /// Most headers of a signed request. With space for all of them, the map is allocated once.
-const HEADERS: usize = 12;
+const HEADERS: usize = 14;
 
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 /// The proxy cuts answers into members, and would have to decompress them first.
 const IDENTITY: HeaderValue = HeaderValue::from_static("identity");
+
+const WANTED: HeaderValue = HeaderValue::from_static("true");
 
 /// Headers that belong to one connection and not to a request (RFC 9110, section 7.6.1), and those that the client writes
 /// itself.
@@ -95,6 +99,8 @@ pub struct Upstream {
     pub encrypts: Notify,
     /// Notified whenever a sidecar's poll of the feed is refused.
     pub refuses_feed: Notify,
+    /// Whether requests ask for the versions of their items.
+    wants_versions: AtomicBool,
     clock: SharedClock,
     metrics: UpstreamMetrics,
     /// Since when no call has been answered. `None` if the last one was.
@@ -168,6 +174,7 @@ impl Upstream {
             key,
             encrypts: Notify::new(),
             refuses_feed: Notify::new(),
+            wants_versions: AtomicBool::new(false),
             clock,
             metrics: UpstreamMetrics::register(registry.sub_registry_with_prefix("upstream")),
             outage: Mutex::new(None),
@@ -185,6 +192,7 @@ impl Upstream {
             key: OwnKey::fixed(stator_kit::sigv4::AccessKey::new("a", "b"), "us-east-1"),
             encrypts: Notify::new(),
             refuses_feed: Notify::new(),
+            wants_versions: AtomicBool::new(false),
             clock,
             metrics: UpstreamMetrics::register(&mut Registry::default()),
             outage: Mutex::new(None),
@@ -193,6 +201,26 @@ impl Upstream {
 
     pub fn clock(&self) -> SharedClock {
         Arc::clone(&self.clock)
+    }
+
+    /// Sets whether later requests ask for the versions of their items. Only a cache that follows the change feed needs them.
+    pub fn want_versions(&self, is_wanted: bool) {
+        self.wants_versions.store(is_wanted, Ordering::Relaxed);
+    }
+
+    /// Sends a Query or Scan whose page must have every change that the change feed has reported.
+    /// An answer without [`UpstreamAnswer::versions`] comes from a node that has not obeyed.
+    pub async fn read_current(
+        &self,
+        sender: &Sender,
+        operation: Operation,
+        body: Bytes,
+        memory: AnswerMemory<'_>,
+    ) -> Result<UpstreamAnswer, UpstreamError> {
+        let add_headers = |headers: &mut HeaderMap| {
+            headers.insert(CURRENT_HEADER, WANTED);
+        };
+        self.call_with(sender, operation, body, add_headers, memory).await
     }
 
     /// Sends one operation of a client, once.
@@ -216,10 +244,25 @@ impl Upstream {
         invocation: Option<Invocation>,
         memory: AnswerMemory<'_>,
     ) -> Result<UpstreamAnswer, UpstreamError> {
+        let add_headers = |headers: &mut HeaderMap| {
+            invocation.into_iter().for_each(|invocation| invocation.insert_into(headers));
+        };
+        self.call_with(sender, operation, body, add_headers, memory).await
+    }
+
+    async fn call_with(
+        &self,
+        sender: &Sender,
+        operation: Operation,
+        body: Bytes,
+        add_headers: impl Fn(&mut HeaderMap),
+        memory: AnswerMemory<'_>,
+    ) -> Result<UpstreamAnswer, UpstreamError> {
         let request = || {
             let mut request = self.request(operation, body.clone())?;
-            if let Some(invocation) = invocation {
-                invocation.insert_into(request.headers_mut());
+            add_headers(request.headers_mut());
+            if self.wants_versions.load(Ordering::Relaxed) {
+                request.headers_mut().insert(VERSIONS_HEADER, WANTED);
             }
             request.extensions_mut().insert(memory.intake());
             self.signed_for(sender, request)
@@ -284,7 +327,7 @@ impl Upstream {
     pub async fn call_auto_scaling(
         &self,
         requester: &Requester,
-        original: &http::HeaderMap,
+        original: &HeaderMap,
         body: Bytes,
         memory: AnswerMemory<'_>,
     ) -> Result<UpstreamAnswer, UpstreamError> {

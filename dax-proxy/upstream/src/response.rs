@@ -1,8 +1,12 @@
 //! The upstream's answers, and what they say about a write.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use serde::Deserialize;
+use stator_change_feed::{VERSIONS_HEADER, Version, Versions};
+use stator_dax_cache::CacheKey;
 use stator_front::REPEATED_HEADER;
 use stator_kit::http::{CRC32_HEADER, REQUEST_ID_HEADER, decoded};
 use stator_model::ErrorCode;
@@ -29,9 +33,16 @@ pub struct UpstreamAnswer {
     /// Whether an earlier attempt of the write may have produced the answer. The item may have
     /// changed since, so no cache may store it.
     pub is_repeated: bool,
+    /// Only from a storage node with the change feed, and only if the request has asked for them.
+    pub versions: Option<Arc<Versions>>,
 }
 
 impl UpstreamAnswer {
+    /// Returns the version of an item that the request has read or changed, if the upstream has named one.
+    pub fn version_of(&self, key: &CacheKey) -> Option<Version> {
+        self.versions.as_ref()?.of(key.as_bytes())
+    }
+
     pub fn is_success(&self) -> bool {
         self.status == StatusCode::OK
     }
@@ -100,7 +111,9 @@ pub(super) async fn read_answer(
         warn!("an answer of the upstream cannot be decompressed");
         return Err(UpstreamError::Lost);
     };
+    let versions = parts.headers.get(VERSIONS_HEADER).and_then(|text| text.to_str().ok());
     Ok(UpstreamAnswer {
+        versions: versions.and_then(Versions::parse).map(Arc::new),
         status: parts.status,
         body,
         request_id: parts.headers.get(REQUEST_ID_HEADER).cloned(),
@@ -126,6 +139,7 @@ mod tests {
             body: Bytes::from_static(body.as_bytes()),
             request_id: None,
             is_repeated: false,
+            versions: None,
         }
     }
 

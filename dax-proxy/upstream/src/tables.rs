@@ -86,8 +86,6 @@ pub struct Table {
     pub in_use: OnceLock<TableUse>,
     /// The stream, if it is enabled.
     pub stream_arn: Option<String>,
-    /// Whether `stream_invalidation` in the program has seen this table.
-    pub stream_watched: AtomicBool,
     known_since: Instant,
     /// Whether a request has started to ask for the table again.
     refreshing: AtomicBool,
@@ -472,7 +470,6 @@ impl Tables {
             in_use: OnceLock::new(),
             key_schema: described.key_schema,
             stream_arn: described.stream_arn,
-            stream_watched: AtomicBool::new(false),
             // The time of the question, not of the answer.
             known_since: now,
             refreshing: AtomicBool::new(false),

@@ -133,6 +133,19 @@ pub struct BackupStoreStatus {
     /// The kind of each of the `warnings`, in their order. Absent from a release that does not report it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warning_kinds: Vec<BackupWarning>,
+    /// The tables that a restore of the cluster would not bring back. Absent from a release that does not report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unprotected_tables: Option<UnprotectedTables>,
+}
+
+/// The tables that have neither point-in-time recovery nor a complete backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct UnprotectedTables {
+    /// Their number.
+    pub count: usize,
+    /// The first 20 names, in alphabetical order.
+    pub names: Vec<String>,
 }
 
 /// What a warning about backups is about.

@@ -6,6 +6,7 @@ pub mod maintenance;
 mod outage;
 pub mod query;
 pub mod signed;
+pub mod streams;
 pub mod xml;
 
 use std::time::Duration;

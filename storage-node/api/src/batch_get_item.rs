@@ -125,7 +125,8 @@ async fn read_table(
         let items =
             call.database.items.get_many(&read.table, keys, consistent, call.deadline).await?;
         rounds.reserve_for(call, &items).await?;
-        for stored in items {
+        for (key, stored) in keys.iter().zip(items) {
+            call.note_version(&read.table, key, stored.as_ref().map(|stored| stored.hlc.0));
             let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
             if !rounds.add_item(size) {
                 return Ok(answer);

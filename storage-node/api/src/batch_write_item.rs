@@ -62,8 +62,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let mut left: BTreeMap<&str, Vec<&BatchWrite<'_>>> = BTreeMap::new();
     for (one, result) in writes.iter().zip(results) {
         match result {
-            Ok(Acknowledged { outcome, is_repeated }) => {
+            Ok(Acknowledged { outcome, is_repeated, version }) => {
                 call.note_repeated(is_repeated);
+                call.note_version(&one.write.table, &one.write.key, version);
                 let done = done.entry(one.given).or_default();
                 done.consumed.add_write(&outcome);
                 done.writes.push(&one.write);

@@ -22,12 +22,14 @@ use stator_items::write::{Acknowledged, ItemWrite};
 use stator_kit::clock::unix_millis;
 use stator_kit::memory::Reservation;
 use stator_model::error::{ApiError, ErrorCode, Usage};
+use stator_model::key::PrimaryKey;
 use stator_model::operations::Authorized;
 use stator_scaling::Account;
 use stator_throughput::admission::{ANY_TABLE, Kind, Origin};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::coherence::Coherence;
 use super::guard::Guard;
 use super::lag::CatalogLag;
 
@@ -72,6 +74,8 @@ pub(super) struct Call<'a> {
     attempt: Option<&'a SdkAttempt>,
     /// Only for the DynamoDB API.
     pub(super) lag: Option<&'a CatalogLag>,
+    /// Only for a request of a coherent cache.
+    coherence: Option<&'a Coherence>,
 }
 
 /// One attempt of an SDK's call that writes.
@@ -109,6 +113,7 @@ impl<'a> Gate<'a> {
                 origin: None,
                 attempt: None,
                 lag: None,
+                coherence: None,
             },
             authorizer: Authorizer { requester, region, account_id, now },
             checks: Mutex::default(),
@@ -128,6 +133,11 @@ impl<'a> Gate<'a> {
 
     pub(super) fn with_lag(mut self, lag: &'a CatalogLag) -> Self {
         self.call.lag = Some(lag);
+        self
+    }
+
+    pub(super) fn with_coherence(mut self, coherence: Option<&'a Coherence>) -> Self {
+        self.call.coherence = coherence;
         self
     }
 
@@ -393,14 +403,27 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Tells a coherent cache the version of an item that the request has read or changed.
+    pub(super) fn note_version(&self, table: &Table, key: &PrimaryKey, version: Option<u64>) {
+        if let Some((coherence, version)) = self.coherence.zip(version) {
+            coherence.note(table, key, version);
+        }
+    }
+
+    /// Whether a page is read strongly consistently although the request does not say so, also from a global index.
+    pub(super) fn wants_current(&self) -> bool {
+        self.coherence.is_some_and(|coherence| coherence.wants_current)
+    }
+
     /// Writes one item.
     ///
     /// # Errors
     /// The caller's error, or a 500: whether the write was executed is then unknown.
     pub(super) async fn write_item(&self, write: &ItemWrite) -> Result<WriteOutcome, ApiError> {
-        let Acknowledged { outcome, is_repeated } =
+        let Acknowledged { outcome, is_repeated, version } =
             self.database.items.write_for(self.named(), write, self.deadline).await?;
         self.note_repeated(is_repeated);
+        self.note_version(&write.table, &write.key, version);
         Ok(outcome)
     }
 

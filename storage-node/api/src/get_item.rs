@@ -31,6 +31,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let (admitted, items) = (call.admit(&table, kind, scope).await?, &call.database.items);
     let stored =
         admitted.run(pin!(items.get(&table, &key, request.consistent_read, call.deadline))).await?;
+    call.note_version(&table, &key, stored.as_ref().map(|stored| stored.hlc.0));
     let size = stored.as_ref().map_or(0, |stored| stored.size_bytes);
     // JSON adds quotes, names of types and escapes: about a quarter for typical items.
     let mut body = Body::begin(size + size / 4 + 64);

@@ -9,6 +9,7 @@ pub mod service;
 
 mod admission;
 mod call;
+mod coherence;
 mod consumed;
 mod guard;
 mod item_collection;

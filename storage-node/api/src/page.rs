@@ -15,6 +15,7 @@ use super::respond::Body;
 
 /// The part of a request that replicas evaluate item by item.
 pub(super) fn page_query(
+    call: &Call<'_>,
     options: &PageOptions,
     filter: Option<ConditionExpression>,
     projection: Option<ProjectionExpression>,
@@ -26,7 +27,7 @@ pub(super) fn page_query(
         projection,
         backward,
         count_only: options.counts_only(),
-        consistent: options.consistent_read,
+        consistent: options.consistent_read || call.wants_current(),
         limit: options.limit,
         texts: PageTexts {
             filter: texts.filter,
@@ -67,7 +68,11 @@ pub(super) fn response(
     if let Some(last) = &page.last_key {
         write_item(last, body.member("LastEvaluatedKey"));
     }
-    let consumed = consumed(page, index, options.consistent_read);
+    let mut consumed = consumed(page, index, options.consistent_read);
+    if call.wants_current() && !options.consistent_read && index.is_some() {
+        // The answer reports the capacity of the read that the client has asked for.
+        consumed.table /= 2.0;
+    }
     call.count_usage(table_name, Usage::Read, consumed.total());
     body.consumed(options.return_consumed_capacity, table_name, &consumed);
     body.end()

@@ -50,7 +50,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         projection.as_ref(),
     )?;
     let range = range_after(hash, range, start, is_forward)?;
-    let query = page_query(&options, filter, projection, texts, !is_forward);
+    let query = page_query(&call, &options, filter, projection, texts, !is_forward);
     let scope = if query.consistent { Scope::Partition(hash) } else { Scope::Table };
     let (admitted, items) = (call.admit(&table, Kind::Query, scope).await?, &call.database.items);
     let mut page =

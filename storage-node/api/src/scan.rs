@@ -41,7 +41,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         filter.as_ref(),
         projection.as_ref(),
     )?;
-    let query = page_query(&options, filter, projection, texts, false);
+    let query = page_query(&call, &options, filter, projection, texts, false);
     let admitted = call.admit(&table, Kind::Scan, Scope::Table).await?;
     let page = {
         let work = pin!(async {

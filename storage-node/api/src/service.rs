@@ -5,6 +5,7 @@
 
 mod audit;
 mod auto_scaling;
+mod feed;
 mod iam;
 mod snapshot;
 
@@ -23,6 +24,7 @@ use hyper::body::Incoming;
 use parking_lot::Mutex;
 use stator_access::{SNAPSHOT_PATH, Service, audit_class, audit_failure, not_verified};
 use stator_audit::{Event, Source};
+use stator_change_feed::VERSIONS_HEADER;
 use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_front::{
@@ -39,6 +41,7 @@ use tokio::time::Instant;
 use self::audit::Trail;
 use super::admission::{Class, class_of};
 use super::call::{Gate, SdkAttempt};
+use super::coherence::Coherence;
 use super::guard::Guard;
 use super::lag::CatalogLag;
 use super::memory::is_large_read;
@@ -142,6 +145,9 @@ impl Api {
             },
             (&Method::POST, SNAPSHOT_PATH) => {
                 return Box::pin(self.answer_poll(&parts, body)).await;
+            }
+            (&Method::POST, stator_change_feed::PATH) => {
+                return Box::pin(self.answer_feed(&parts, body)).await;
             }
             (&Method::GET, "/")
                 if !matches!(self.port, Port::Api(_)) && is_from_browser(&parts) =>
@@ -286,7 +292,7 @@ impl Api {
             result.as_ref().map(|_| ()),
             started + trail.checks.waited,
         );
-        let is_repeated = trail.is_repeated;
+        let (is_repeated, versions) = (trail.is_repeated, trail.versions.take());
         let audited = audited.map(|operation| (operation, trail, result.clone()));
         let mut answer = stator_front::ApiAnswer::from(result);
         trace.record_answer(answer.status, &mut answer.request_id);
@@ -296,6 +302,9 @@ impl Api {
         let mut response = self.front.respond(parts.headers, content_type, answer, memory).await;
         if is_repeated {
             response.headers_mut().insert(REPEATED_HEADER, REPEATED);
+        }
+        if let Some(versions) = versions {
+            response.headers_mut().insert(VERSIONS_HEADER, versions);
         }
         response
     }
@@ -324,6 +333,7 @@ impl Api {
             if is_read_only { None } else { Invocation::of(&parts.headers, operation, &body) };
         let attempt =
             invocation.map(|invocation| SdkAttempt { invocation, is_repeated: false.into() });
+        let coherence = Coherence::of(&parts.headers);
         let mut is_first_try = true;
         let answer = loop {
             let lag = CatalogLag::default();
@@ -331,6 +341,7 @@ impl Api {
                 Gate::new(&database, guard, requester, &body, host(parts), memory, is_first_try)
                     .with_origin(origin)
                     .with_attempt(attempt.as_ref())
+                    .with_coherence(coherence.as_ref())
                     .with_lag(&lag);
             let pending = self.pending_write(operation, parts, requester, &body);
             let result = dispatch(operation, &gate, &self.port).await;
@@ -348,6 +359,7 @@ impl Api {
             requester.refresh(guard, guard.now()).map_err(|error| not_verified(&error))?;
         };
         trail.is_repeated = attempt.is_some_and(|attempt| attempt.is_repeated.into_inner());
+        trail.versions = coherence.map(Coherence::into_header);
         // The body must not stay in memory while the answer waits for space.
         drop(body);
         if is_large_read(operation) {

@@ -14,6 +14,7 @@
 
 pub mod archive;
 pub mod count;
+pub mod feed;
 pub mod figures;
 pub mod finality;
 pub mod global;
@@ -180,6 +181,8 @@ pub enum DataRequest {
         /// The length of the pause.
         millis: u32,
     },
+    /// Report the keys that a group's log has written, as its leader.
+    Feed(feed::FeedMessage),
 }
 
 /// The answer of another node.
@@ -270,6 +273,8 @@ pub enum DataAnswer {
     Wrote(Written),
     /// To `Writes` with a stamp: the result of each write, in their order.
     WroteEach(Vec<Result<Written, Refusal>>),
+    /// To `Feed`.
+    Feed(feed::FeedPage),
 }
 
 impl DataAnswer {

@@ -397,6 +397,7 @@ impl Cluster {
                     | DataRequest::Metrics
                     | DataRequest::Reshape(_)
                     | DataRequest::StreamReaders(_)
+                    | DataRequest::Feed(_)
             )
         {
             self.reach.note(node, answer.is_ok());

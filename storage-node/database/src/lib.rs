@@ -25,6 +25,7 @@ use stator_core::routing::stamps::Stamps;
 use stator_core::{Cluster, Levels};
 use stator_encryption::Encryption;
 use stator_expiry::Expiry;
+use stator_feed::Feed;
 use stator_format_level::Formats;
 use stator_global::GlobalTables;
 use stator_health::Health;
@@ -66,6 +67,8 @@ pub struct Database {
     pub transactions: Arc<Transactions>,
     /// Serves DynamoDB Streams.
     pub streams: Arc<Streams>,
+    /// Tells caches which keys have changed.
+    pub feed: Arc<Feed>,
     /// Uploads the changes and items of partitions to the backup store.
     pub archive: Arc<Archive>,
     /// Creates, changes, describes and deletes tables.
@@ -209,6 +212,7 @@ impl Database {
             registry: options.registry,
         }));
         Self {
+            feed: Feed::new(core),
             cluster,
             identities,
             throughput,

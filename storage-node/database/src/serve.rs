@@ -104,6 +104,7 @@ impl Database {
                 streams.stream_for_router(ask).await.map(DataAnswer::Stream)
             }
             DataRequest::StreamReaders(id) => Ok(DataAnswer::StreamReaders(streams.readers.of(id))),
+            DataRequest::Feed(ask) => self.feed.read_as_leader(&ask).await.map(DataAnswer::Feed),
             DataRequest::Deliver(batch) => indexes.take_index_batch(batch).await.map(done),
             DataRequest::Backfill(ask) => {
                 indexes.backfill_as_leader(&ask).await.map(DataAnswer::Backfilled)
@@ -282,6 +283,7 @@ fn class_of(request: &DataRequest) -> Class {
         | DataRequest::Retire { .. }
         | DataRequest::SetReaders(_)
         | DataRequest::StreamReaders(_)
+        | DataRequest::Feed(_)
         | DataRequest::Throughput(_)
         | DataRequest::DemandFormats { .. }
         | DataRequest::TableSizes

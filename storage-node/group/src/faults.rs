@@ -71,6 +71,10 @@ pub enum Fault {
     TokensNotRecalled,
     /// A former coordinator still runs the transactions that a stale router sends.
     FenceIgnored,
+    /// A replica gives the change feed a progress mark without confirming its leader.
+    FeedNotConfirmed,
+    /// The change feed reads only the groups in which its tables lie now.
+    FeedSkipsFormerGroups,
 }
 
 #[cfg(any(test, feature = "testing"))]

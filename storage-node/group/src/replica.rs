@@ -7,7 +7,7 @@ use bytes::Bytes;
 use stator_catalog::message::Refusal;
 use stator_kit::task::boxed;
 use stator_replication::{
-    GroupHandle, GroupId, GroupMembers, GroupStatus, NodeId, ReadError, Work,
+    GroupHandle, GroupId, GroupMembers, GroupStatus, NodeId, ReadError, Tail, TailPosition, Work,
 };
 use stator_types::Hlc;
 use tokio::sync::watch;
@@ -171,6 +171,16 @@ impl Replica {
     /// Returns a watch on the index of the last entry that this node has applied, 0 before the first.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.handle.applied()
+    }
+
+    /// Returns the last entry that this node has applied.
+    pub fn tail_position(&self) -> TailPosition {
+        self.handle.tail_position()
+    }
+
+    /// Returns the next applied entries after `after`. `None` if this node's log does not continue that position.
+    pub fn tail(&self, after: TailPosition) -> std::io::Result<Option<Tail>> {
+        self.handle.tail(after)
     }
 
     /// Returns a timestamp after every one that this group has applied or issued, and not before the wall clock.

@@ -5,6 +5,7 @@
 
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod watermark;
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -14,6 +14,7 @@ pub(crate) mod proposals;
 mod propose;
 mod read_index;
 mod succession;
+pub(crate) mod tail;
 mod upkeep;
 
 use std::collections::BTreeMap;

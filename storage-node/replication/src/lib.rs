@@ -56,6 +56,7 @@ pub use self::gate::{Gate, LogEnd, LogFinding, TermAndIndex};
 pub use self::group::GroupHandle;
 pub use self::group::member_plan::GroupMembers;
 pub use self::group::proposals::{ENTRY_COMMANDS_MAX, ENTRY_SIZE_BYTES_MAX};
+pub use self::group::tail::{Tail, TailPosition};
 pub use self::ids::{Epoch, GroupId, NodeId, PartitionId, RequestId};
 pub use self::log::{LogExtent, SyncTimes, SyncedBatch, inspect_log};
 pub use self::metrics::ReplicationMetrics;

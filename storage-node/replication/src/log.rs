@@ -27,7 +27,6 @@ mod storage;
 mod sync_times;
 mod synced_batch;
 mod turns;
-mod watermark;
 mod writer;
 
 use std::collections::BTreeMap;

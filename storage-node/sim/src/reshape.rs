@@ -5,6 +5,7 @@ mod churn;
 mod clients;
 mod encryption;
 mod endings;
+mod feed;
 mod history;
 mod need;
 mod side_by_side;

@@ -8,6 +8,7 @@ mod administration;
 mod clocks;
 mod full_disks;
 mod liveness;
+mod sites;
 mod slow_disks;
 
 use std::cell::{Cell, RefCell};

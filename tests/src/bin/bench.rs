@@ -18,6 +18,8 @@ mod cache;
 mod cache_costs;
 #[path = "bench/chart.rs"]
 mod chart;
+#[path = "bench/coherent.rs"]
+mod coherent;
 #[path = "bench/comparison.rs"]
 mod comparison;
 #[path = "bench/contention.rs"]
@@ -122,6 +124,9 @@ pub(crate) struct Options {
     /// Instead of all rows, measures the processor time and memory of the cache beside Redis.
     #[arg(long)]
     redis: bool,
+    /// Instead of all rows, measures the delay, the hits and the cost of a coherent cache.
+    #[arg(long)]
+    coherent: bool,
     /// Instead of all rows, measures the cost of ten policies and encryption.
     #[arg(long)]
     access: bool,
@@ -267,6 +272,9 @@ fn main() -> Result<()> {
     }
     if let Some(items) = options.undo {
         return undo::run(&runtime, &options, items);
+    }
+    if options.coherent {
+        return coherent::run(&runtime, &options);
     }
     if options.reads {
         return runtime.block_on(reads::run(&options));

@@ -68,6 +68,8 @@ enum Subject {
     Dax,
     /// The cache beside Redis: the processor time of each kind of hit, and the memory of an item.
     Redis,
+    /// A coherent cache: how soon other writers show, its hits beside them, and its cost for the database.
+    Coherent,
     /// Backup, restore, export and import of `--items` items, and clients during a backup.
     Backup,
     /// `stator history` and `stator undo` beside a restore of `--items` items, and an application's p99 meanwhile.
@@ -169,6 +171,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
         (_, Some(Subject::Postgres)) => return beside_postgres(&mut bench),
         (_, Some(Subject::Redis)) => bench.arg("--redis"),
+        (_, Some(Subject::Coherent)) => bench.arg("--coherent"),
         (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
         (_, Some(Subject::Isolation)) => bench.arg("--isolation"),

@@ -6,30 +6,19 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use stator_client::{CallError, Pause};
 use stator_model::error::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::entries::{Lease, Origin, Position};
-use super::plan::{EMPTY_PAGES_MAX, EMPTY_PAGES_MIN, empty_pages_at_tip, is_past_retention};
+use super::plan::is_past_retention;
 use super::progress::Activity;
 use super::shards::began_at;
-use super::streams::{IteratorType, Page, Stream};
+use super::streams::{IteratorType, Pace, Page, Place, Stream};
 use super::{Budget, OnExpiry, Progress, Record, RecordsExpired, Start};
 use crate::renewal::with_remedy;
 
-/// Between two calls to an endpoint that does not wait for records. Lambda polls as often, and four pages a second hold more than
-/// a partition can write. Faster calls would throttle the shard's other reader.
-const POLL_EVERY: Duration = Duration::from_millis(250);
-/// The interval between long polls, so that pages grow under load. It also applies to empty pages before the tip.
-const FAST_POLL_EVERY: Duration = Duration::from_millis(20);
-/// Between two calls at the tip of a shard that has got no permission for a long poll.
-const IDLE_POLL_EVERY: Duration = Duration::from_secs(1);
-/// The records and bytes from which a page is large. After a large page, a long poll is repeated without a pause.
-const LARGE_PAGE: (usize, usize) = (500, 500_000);
-/// An iterator that is further behind probably has records after its empty pages.
-const BEHIND_MAX: SignedDuration = SignedDuration::from_secs(2);
 /// Throttling is reported once it has lasted this long.
 const THROTTLING_TOLERATED: Duration = Duration::from_secs(5);
 /// An iterator expires after 15 minutes.
@@ -49,10 +38,7 @@ pub(super) struct Cursor {
     has_ended: bool,
     /// The first call does not wait, so that the lag is known soon.
     may_wait: bool,
-    empty_pages: u64,
-    /// The iterator is known to have passed this time.
-    passed: Timestamp,
-    next_call: Instant,
+    pace: Pace,
     anchored: Option<Instant>,
 }
 
@@ -66,8 +52,9 @@ impl Cursor {
     ) -> Self {
         let lease = progress.lease();
         let created = stream.created();
+        let began = began_at(&lease.shard_id, created).or(created);
         Self {
-            passed: began_at(&lease.shard_id, created).or(created).unwrap_or(Timestamp::UNIX_EPOCH),
+            pace: Pace::new(began.unwrap_or(Timestamp::UNIX_EPOCH)),
             iterator: match &lease.position {
                 Position::Iterator(iterator) => Some(iterator.clone()),
                 Position::Beginning | Position::After(_) => None,
@@ -81,8 +68,6 @@ impl Cursor {
             is_trimmed: false,
             has_ended: false,
             may_wait: false,
-            empty_pages: 0,
-            next_call: Instant::now(),
             anchored: None,
         }
     }
@@ -98,7 +83,7 @@ impl Cursor {
     async fn next(&mut self) -> Result<Option<Vec<Record>>> {
         let (mut pause, mut failing_since) = (Pause::default(), None);
         while !self.has_ended {
-            sleep_until(self.next_call).await;
+            sleep_until(self.pace.next_call()).await;
             let read = match &self.budget {
                 Some(budget) => Some(budget.read().await),
                 None => None,
@@ -188,33 +173,12 @@ impl Cursor {
     /// Decides whether `page` shows the tip of the shard, and when the next call follows.
     fn pace(&mut self, page: &Page, asked: Timestamp, began: Instant, allows_wait: bool) {
         self.may_wait = true;
-        if let Some(last) = page.records.last() {
-            let bytes: usize = page.records.iter().map(|record| record.json.get().len()).sum();
-            let is_large = page.records.len() >= LARGE_PAGE.0 || bytes >= LARGE_PAGE.1;
-            self.next_call = match (page.has_waited, is_large) {
-                (true, true) => began,
-                (true, false) => began + FAST_POLL_EVERY,
-                (false, _) => began + POLL_EVERY,
-            };
-            (self.empty_pages, self.passed) = (0, self.passed.max(last.created));
-            return;
-        }
-        self.empty_pages += 1;
-        let behind = asked.duration_since(self.passed);
-        let needed = if page.has_waited { 1 } else { empty_pages_at_tip(behind) };
-        let is_closed = self.progress.is_closed() || page.next_iterator.is_none();
-        let is_crossing = is_closed || needed > self.empty_pages.max(EMPTY_PAGES_MIN);
-        let is_late = (is_crossing || behind > BEHIND_MAX) && self.empty_pages < EMPTY_PAGES_MAX;
-        let is_fast = page.has_waited || is_late;
-        self.next_call = began + if is_fast { FAST_POLL_EVERY } else { POLL_EVERY };
-        if is_crossing {
-            self.progress.forget_lag();
-        } else if self.empty_pages >= needed {
-            (self.empty_pages, self.passed) = (EMPTY_PAGES_MIN, asked);
-            self.progress.reached_tip(asked);
-            self.anchor(page);
-            if page.has_waited && !allows_wait {
-                self.next_call = began + IDLE_POLL_EVERY;
+        match self.pace.judge(page, (asked, began), self.progress.is_closed(), allows_wait) {
+            Place::Behind if page.records.is_empty() => self.progress.forget_lag(),
+            Place::Behind | Place::NearTip => {}
+            Place::AtTip => {
+                self.progress.reached_tip(asked);
+                self.anchor(page);
             }
         }
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use stator_client::Client;
 
-use super::plan::{EMPTY_PAGES_MAX, is_at_most};
-use super::streams::{IteratorType, Stream};
+use super::plan::is_at_most;
+use super::streams::{EMPTY_PAGES_MAX, IteratorType, Stream};
 use super::{Blocked, Record};
 
 /// The records from the first to the last of a batch. Those that a filter or another lane took are among them.

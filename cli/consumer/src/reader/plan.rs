@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::entries::{Entries, Heartbeat, Lease, Origin};
@@ -13,11 +13,6 @@ use crate::state::{Entry, Version};
 pub(super) const FENCE: Duration = Duration::from_secs(6);
 /// Others take its shards when they have seen no new heartbeat for this long. No two clocks are compared.
 pub(super) const TAKEOVER: Duration = Duration::from_secs(8);
-pub(super) const EMPTY_PAGES_MIN: u64 = 4;
-/// Covers the four hours for which Amazon keeps a shard open.
-pub(super) const EMPTY_PAGES_MAX: u64 = 1_000;
-/// The least time that an empty page is assumed to cover.
-const EMPTY_PAGE_SECONDS: i64 = 15;
 
 /// Since when each worker's heartbeat has been the same.
 #[derive(Default)]
@@ -87,15 +82,6 @@ pub(super) fn moves(entries: &Entries, me: &str, running: &BTreeSet<&str>) -> Mo
 /// Whether the stream has begun to drop records that the consumer wants. Before that, a trimmed shard has lost only older ones.
 pub(super) fn is_past_retention(origin: &Origin, retention: Duration, now: Timestamp) -> bool {
     origin.wanted_from.checked_add(retention).is_ok_and(|expiry| expiry <= now)
-}
-
-/// How many empty pages in a row count as the tip of an open shard, at an endpoint that does not wait for records.
-///
-/// Amazon answers with empty pages while an iterator crosses a time without writes, and documents no limit for them. So the number
-/// grows with the time `behind` that the iterator may have to cross.
-pub(super) fn empty_pages_at_tip(behind: SignedDuration) -> u64 {
-    let pages = u64::try_from(behind.as_secs() / EMPTY_PAGE_SECONDS).unwrap_or(0);
-    (EMPTY_PAGES_MIN + pages).min(EMPTY_PAGES_MAX)
 }
 
 /// Sequence numbers are decimal, and not all endpoints pad them.

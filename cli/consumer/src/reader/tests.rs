@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde_json::value::RawValue;
 use stator_kit::clock::ManualWallClock;
 use tokio::time::Instant;
 
 use super::entries::{Entries, Heartbeat, Lease, Position, ShardReport, Skip, lease_name};
-use super::plan::{Liveness, TAKEOVER, empty_pages_at_tip, is_at_most, moves};
+use super::plan::{Liveness, TAKEOVER, is_at_most, moves};
 use super::progress::Activity;
 use super::standby::{Candidate, GRACE};
 use super::*;
@@ -213,12 +213,6 @@ fn an_old_measurement_is_no_lag_and_an_outage_ends_with_a_success_of_its_kind() 
     assert!(progress.report().outage.is_some());
     progress.checkpoint(Checkpoint::default());
     assert!(progress.report().outage.is_none() && progress.report().last_error.is_some());
-}
-
-#[test]
-fn the_older_a_position_the_more_empty_pages_make_the_tip() {
-    let pages = |seconds| empty_pages_at_tip(SignedDuration::from_secs(seconds));
-    assert_eq!([-60, 14, 600, 86_400].map(pages), [4, 4, 44, 1_000]);
 }
 
 #[test]

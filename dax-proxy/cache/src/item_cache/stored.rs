@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use stator_change_feed::Version;
 use tokio::time::Instant;
 
 use crate::entry::CachedItem;
@@ -17,10 +18,12 @@ pub struct StoredItem {
     pub(super) stored_at: Moment,
     pub(super) expiry: Expiry,
     pub(super) origin: Origin,
+    /// The entry has every change up to this version. 0 if the upstream has named none.
+    pub(super) version: Version,
 }
 
-// One more byte would cost each entry 16, because moka's allocation for it would be in the next size class.
-const _: () = assert!(size_of::<StoredItem>() <= 40);
+// moka's allocation for an entry grows in steps of 16 bytes, and `ENTRY_OVERHEAD_BYTES` counts it.
+const _: () = assert!(size_of::<StoredItem>() <= 48);
 
 /// How an item came into the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +63,12 @@ impl StoredItem {
         now: Instant,
     ) -> Self {
         let stored_at = Moment(Moment::of(now).0.saturating_sub(nanos(age)));
-        Self { expiry: table.lifetimes().expiry_of(&item, age), item, stored_at, origin }
+        let expiry = table.lifetimes().expiry_of(&item, age);
+        Self { expiry, item, stored_at, origin, version: Version(0) }
+    }
+
+    pub(super) fn with_version(self, version: Option<Version>) -> Self {
+        Self { version: version.unwrap_or(self.version), ..self }
     }
 
     pub(super) fn age(&self, now: Instant) -> Duration {
@@ -75,7 +83,8 @@ impl StoredItem {
         ttl: Option<Duration>,
         age: Duration,
     ) -> bool {
-        table.lifetimes().ttl_or(ttl).is_some_and(|ttl| age >= ttl)
+        let is_needless = || table.is_fed() && table.lifetimes().has_default_item_ttl();
+        table.lifetimes().ttl_or(ttl).is_some_and(|ttl| age >= ttl && !is_needless())
             || (self.origin == Origin::Doubted && age >= BRIEF)
     }
 }

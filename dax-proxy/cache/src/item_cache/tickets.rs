@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use stator_change_feed::Version;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Age, FillResult, ItemCache, Origin, StoredItem, WriteOutcome};
 use crate::entry::CachedItem;
-use crate::fences::FillFence;
+use crate::fences::{FillFence, WriteFence};
 use crate::generations::TableHandle;
 use crate::key::{CacheKey, stored_key};
 
@@ -18,6 +19,7 @@ pub struct FillTicket<E: Clone> {
     pub(super) table: TableHandle,
     pub(super) key: CacheKey,
     pub(super) age: Age,
+    pub(super) version: Option<Version>,
     /// Generation of the table when the fill began. If the table was dropped since, the item is not stored.
     pub(super) generation: u64,
     /// `None` after the end of the fill.
@@ -29,6 +31,12 @@ impl<E: Clone> FillTicket<E> {
     /// Says that the item comes from another node's entry, which has this age.
     pub fn aged(mut self, age: Age) -> Self {
         self.age = age;
+        self
+    }
+
+    /// Says which version the upstream has named for the item.
+    pub fn versioned(mut self, version: Option<Version>) -> Self {
+        self.version = version;
         self
     }
 
@@ -55,6 +63,7 @@ impl<E: Clone> FillTicket<E> {
             let is_brief = self.age.is_brief || self.table.is_doubted(&self.key, now);
             let origin = if is_brief { Origin::Doubted } else { Origin::Read };
             StoredItem::new(&self.table, item.clone(), origin, self.age.elapsed, now)
+                .with_version(self.version)
         });
         let Self { cache, table, key, generation, .. } = &*self;
         let mut fences = cache.shard(key).lock();
@@ -81,10 +90,18 @@ pub struct WriteTicket<E: Clone> {
     pub(super) key: CacheKey,
     /// Generation of the table when the write began.
     pub(super) generation: u64,
+    pub(super) fence: WriteFence,
+    pub(super) version: Option<Version>,
     pub(super) open: bool,
 }
 
 impl<E: Clone> WriteTicket<E> {
+    /// Says which version the upstream has named for the change.
+    pub fn versioned(mut self, version: Option<Version>) -> Self {
+        self.version = version;
+        self
+    }
+
     /// Ends the write. Called before the writer is answered (rule 5).
     pub fn finish(mut self, outcome: WriteOutcome, now: Instant) {
         self.open = false;

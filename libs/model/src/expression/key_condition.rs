@@ -171,6 +171,14 @@ impl KeyConditionExpression {
         }
     }
 
+    /// Returns each attribute that must equal a value, with that value.
+    pub fn equalities(&self) -> impl Iterator<Item = (&str, &AttributeValue)> {
+        self.conditions.iter().filter_map(|one| match &one.condition {
+            SortCondition::Eq(value) => Some((one.name.as_str(), value)),
+            _ => None,
+        })
+    }
+
     /// Refuses more than `max` conditions on a key of `key_count` attributes.
     fn check_count(&self, max: usize, key_count: usize) -> Result<(), ApiError> {
         let count = self.conditions.len();

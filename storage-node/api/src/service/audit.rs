@@ -20,6 +20,8 @@ pub(super) struct Trail {
     pub(super) checks: Checks,
     /// See [`crate::call::SdkAttempt::is_repeated`].
     pub(super) is_repeated: bool,
+    /// For a coherent cache: the versions of the items that the request has read or changed.
+    pub(super) versions: Option<HeaderValue>,
 }
 
 impl Api {

@@ -72,8 +72,8 @@ pub struct WriteOutcome {
 /// The outcome of a write that has succeeded, and which attempt has produced it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Written {
-    /// This attempt has changed the item, and the group remembers the request.
-    Changed(WriteOutcome),
+    /// This attempt has changed the item at this timestamp, and the group remembers the request.
+    Changed(WriteOutcome, u64),
     /// The write changes nothing, so the group has not logged it.
     Unchanged(WriteOutcome),
     /// An earlier attempt took effect. `None` if the node no longer has the returned attributes.
@@ -89,7 +89,7 @@ impl Written {
     /// [`Refusal::Unknown`] if it is gone.
     pub fn into_outcome(self) -> Result<WriteOutcome, Refusal> {
         match self {
-            Self::Changed(outcome) | Self::Unchanged(outcome) | Self::Unspecified(outcome) => {
+            Self::Changed(outcome, _) | Self::Unchanged(outcome) | Self::Unspecified(outcome) => {
                 Ok(outcome)
             }
             Self::Repeated(outcome) => outcome.ok_or(Refusal::Unknown),

@@ -14,9 +14,9 @@ use super::format::{
 use super::group_log::GroupLog;
 use super::record::{Marks, Record};
 use super::segments::SegmentContents;
-use super::watermark::Watermark;
 use crate::entry::{LogPosition, Vote};
 use crate::ids::GroupId;
+use stator_log_directory::watermark::Watermark;
 use stator_log_directory::{LogDirectory, LogFile};
 
 const TRUNCATED: &str = "is truncated, damaged or outdated";

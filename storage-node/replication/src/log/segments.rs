@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::format::{SEGMENT_HEADER_SIZE, SegmentHeader, segment_name};
 use super::record::Marks;
-use super::watermark::Watermark;
 use crate::ids::GroupId;
+use stator_log_directory::watermark::Watermark;
 use stator_log_directory::{LogDirectory, LogFile, Pause};
 
 /// Bytes of a new segment. Few enough to fill it with zeros in some tens of milliseconds, and enough to make one rarely: at

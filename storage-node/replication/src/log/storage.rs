@@ -11,7 +11,7 @@ use openraft::{OptionalSend, RaftTypeConfig};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::group_log::GroupLog;
+use super::group_log::{Found, GroupLog};
 use super::segments::OpenSegments;
 use super::writer::{LogHandle, Request, Work};
 use crate::entry::{LogEntry, LogPosition, Members, Payload, Vote};
@@ -137,6 +137,29 @@ impl GroupLogStorage {
         self.log.lock().term_at(log_index)
     }
 
+    /// Returns the entries after `position` and up to the index `last`, as many as one message to a follower has.
+    /// `None` if the log does not continue `position`: that entry was purged, or is of another history.
+    ///
+    /// # Errors
+    /// An entry cannot be read from the disk.
+    pub(crate) fn entries_after(
+        &self,
+        position: LogPosition,
+        last: u64,
+    ) -> io::Result<Option<Vec<LogEntry>>> {
+        /// Bounds the time under the lock of the log.
+        const ENTRIES_MAX: u64 = 512;
+        let log = self.log.lock();
+        let is_here = log.term_at(position.log_index) == Some(position.term);
+        if !is_here && log.purged() != Some(position) {
+            return Ok(None);
+        }
+        let first = position.log_index + 1;
+        let found = log.find(first..(last + 1).min(first + ENTRIES_MAX), &self.open)?;
+        drop(log);
+        read_limited(found).map(Some)
+    }
+
     pub(super) fn read(&self, range: Range<u64>) -> io::Result<Vec<LogEntry>> {
         // Holds the lock to look the entries up, and not to read them from disk.
         let found = self.log.lock().find(range, &self.open)?;
@@ -187,6 +210,22 @@ fn range_of(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
+/// Reads the first entries, up to [`READ_SIZE_BYTES`].
+fn read_limited(found: Vec<Found>) -> io::Result<Vec<LogEntry>> {
+    let mut limited = Vec::new();
+    let mut size = 0;
+    for found in found {
+        let entry = found.read()?;
+        size += entry.payload.size_bytes();
+        // The first entry goes whatever its size, so that the reader gets on.
+        if size > READ_SIZE_BYTES && !limited.is_empty() {
+            break;
+        }
+        limited.push(entry);
+    }
+    Ok(limited)
+}
+
 fn entries(found: Vec<LogEntry>) -> io::Result<Vec<RaftEntry>> {
     found.into_iter().map(|entry| to_entry(entry).map_err(io::Error::other)).collect()
 }
@@ -205,18 +244,7 @@ impl RaftLogReader<Types> for GroupLogStorage {
         end: u64,
     ) -> io::Result<Vec<RaftEntry>> {
         let found = self.log.lock().find(start..end, &self.open)?;
-        let mut limited = Vec::new();
-        let mut size = 0;
-        for found in found {
-            let entry = found.read()?;
-            size += entry.payload.size_bytes();
-            // The first entry goes whatever its size, so that the follower gets on.
-            if size > READ_SIZE_BYTES && !limited.is_empty() {
-                break;
-            }
-            limited.push(entry);
-        }
-        entries(limited)
+        entries(read_limited(found)?)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<RaftVote>> {

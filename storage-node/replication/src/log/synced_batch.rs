@@ -5,8 +5,8 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::recovery::recover;
-use super::watermark::Watermark;
 use stator_log_directory::LogDirectory;
+use stator_log_directory::watermark::Watermark;
 
 /// A batch that the log with this salt has synced.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

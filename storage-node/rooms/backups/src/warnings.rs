@@ -1,10 +1,14 @@
 //! Warnings about backups and recovery windows, for the status and the metrics.
 
-use stator_admin_api::{BackupStoreStatus, BackupWarning};
+use std::collections::BTreeSet;
+
+use stator_admin_api::{BackupStoreStatus, BackupWarning, UnprotectedTables};
 use stator_archive::metrics::WarningKind;
 use stator_archive::store_state::NO_STORE;
 use stator_catalog::CatalogState;
-use stator_catalog::rows::{BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow};
+use stator_catalog::rows::{
+    BackupStateRow, HistoryCauseRow, StoreFaultRow, SubjectRow, TableStatusRow,
+};
 use stator_catalog::store::Files;
 use stator_catalog::unavailable::BackupsUnavailable;
 use stator_keys::KeyError;
@@ -12,6 +16,7 @@ use stator_model::operations::stream_label;
 
 use super::Backups;
 use super::check::is_available;
+use super::describe::recovery_of;
 
 /// How long the status keeps a warning about a resolved problem. It outlasts a weekend.
 const SHOWN_FOR_MILLIS: u64 = 3 * 24 * 60 * 60 * 1_000;
@@ -21,6 +26,9 @@ const LAST_BACKUP_MILLIS: u64 = 10_000;
 const CHECK_OVERDUE_MILLIS: u64 = 6 * 60 * 60 * 1_000;
 /// The status lists at most this many warnings, and counts the rest.
 const SHOWN_MAX: usize = 10;
+const UNPROTECTED_NAMES_MAX: usize = 20;
+/// The start of the names of the caches' own tables. The caches create them again, so they need no backup.
+const CACHE_TABLE_PREFIX: &str = "stator-cache";
 
 /// A warning for the status, with its kind for the metrics.
 struct Warning {
@@ -115,8 +123,22 @@ impl Backups {
             keys_in_doubt_until_millis,
             warnings,
             warning_kinds,
+            unprotected_tables: Some(unprotected_tables(&state)),
         })
     }
+}
+
+fn unprotected_tables(state: &CatalogState) -> UnprotectedTables {
+    let complete = state.backups.values().filter(|row| row.state == BackupStateRow::Available);
+    let backed_up = BTreeSet::from_iter(complete.map(|row| row.table_id));
+    let unprotected = state.tables.iter().filter(|(name, table)| {
+        table.row.status != TableStatusRow::Deleting
+            && !name.starts_with(CACHE_TABLE_PREFIX)
+            && !backed_up.contains(&table.row.table_id)
+            && recovery_of(state, table).is_none()
+    });
+    let names = unprotected.clone().take(UNPROTECTED_NAMES_MAX).map(|(name, _)| name.to_string());
+    UnprotectedTables { names: names.collect(), count: unprotected.count() }
 }
 
 /// Returns the warnings that follow from the catalog. `location` gives the URL of a history's folder by its suffix.

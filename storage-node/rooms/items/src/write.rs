@@ -102,6 +102,11 @@ pub(super) struct Unchanged {
     units: f64,
 }
 
+/// Returns the timestamp that the item gets by the change in `entry`.
+pub(super) fn version_of(entry: &Entry) -> u64 {
+    entry.hlc.expect("the decision has given the change a timestamp").0
+}
+
 impl Items {
     /// A write that another node's router sent here.
     pub async fn write_for_router(&self, message: WriteMessage) -> Result<Written, Refusal> {
@@ -218,8 +223,9 @@ impl Items {
                 self.repeated(table, write.request_id, write.operation.return_values, first)
             }
             Evaluation::Changed(entry, outcome) => {
+                let version = version_of(&entry);
                 let outcome = leader.log(entry, outcome, latch, deadline).await?;
-                self.opened(table, write.request_id, outcome).map(Written::Changed)
+                Ok(Written::Changed(self.opened(table, write.request_id, outcome)?, version))
             }
             Evaluation::Unchanged(unchanged) => {
                 drop(latch);

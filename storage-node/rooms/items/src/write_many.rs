@@ -126,7 +126,7 @@ impl Items {
         let is_first = earlier == EarlierAttempts::None;
         for ((place, mut routed), answer) in together.writes.into_iter().zip(answers) {
             let earlier = match answer {
-                Ok(written @ (Written::Changed(_) | Written::Repeated(_))) => {
+                Ok(written @ (Written::Changed(..) | Written::Repeated(_))) => {
                     results.push((place, Ok(written)));
                     continue;
                 }

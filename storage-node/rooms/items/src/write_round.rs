@@ -10,15 +10,15 @@ use stator_group::leader::{Leader, Unconfirmed};
 use tokio::time::Instant;
 
 use super::Items;
-use super::write::{Evaluation, LedWrite, Unchanged};
+use super::write::{Evaluation, LedWrite, Unchanged, version_of};
 
 /// What a round has made of a write.
 enum Reply {
     /// An earlier attempt has succeeded, with this outcome if the node still has it.
     Repeated(Option<WriteOutcome>),
     Unchanged(Unchanged),
-    /// The round has the write's change.
-    Changed(Unconfirmed<WriteOutcome>),
+    /// The round has the write's change, with this timestamp.
+    Changed(Unconfirmed<WriteOutcome>, u64),
 }
 
 impl Items {
@@ -48,9 +48,9 @@ impl Items {
             Reply::Repeated(first) => {
                 self.repeated(table, request_id, write.operation.return_values, first)
             }
-            Reply::Changed(outcome) => {
+            Reply::Changed(outcome, version) => {
                 let outcome = proof.applied(outcome, deadline).await?;
-                self.opened(table, request_id, outcome).map(Written::Changed)
+                Ok(Written::Changed(self.opened(table, request_id, outcome)?, version))
             }
             Reply::Unchanged(unchanged) => {
                 self.answer_unchanged(write, unchanged, proof, deadline).await
@@ -68,7 +68,8 @@ impl Items {
             Evaluation::Repeated(first) => Ok(Reply::Repeated(first)),
             Evaluation::Unchanged(unchanged) => Ok(Reply::Unchanged(unchanged)),
             Evaluation::Changed(entry, outcome) => {
-                round.add(entry, &outcome).map(|()| Reply::Changed(outcome))
+                let version = version_of(&entry);
+                round.add(entry, &outcome).map(|()| Reply::Changed(outcome, version))
             }
         }
     }

@@ -34,6 +34,8 @@ pub struct Acknowledged {
     pub outcome: WriteOutcome,
     /// Whether an earlier attempt may have produced `outcome`. Other writes may then lie between.
     pub is_repeated: bool,
+    /// The timestamp of the change, if this attempt has made one.
+    pub version: Option<u64>,
 }
 
 /// A write on its way to the leader of the item's group.
@@ -101,12 +103,13 @@ pub(super) fn acknowledge(
     written: Written,
 ) -> Result<Acknowledged, WriteError> {
     let is_repeated = matches!(written, Written::Repeated(_) | Written::Unspecified(_));
+    let version = if let Written::Changed(_, version) = written { Some(version) } else { None };
     let outcome = match written.into_outcome() {
         Ok(outcome) => outcome,
         Err(_) if call.is_some_and(|call| !call.needs_values) => WriteOutcome::default(),
         Err(_) => return Err(WriteError::Unknown(ApiError::internal(VALUES_GONE))),
     };
-    Ok(Acknowledged { outcome, is_repeated })
+    Ok(Acknowledged { outcome, is_repeated, version })
 }
 
 impl RoutedWrite<'_> {
@@ -155,7 +158,7 @@ impl ClientWrite for RoutedWrite<'_> {
 
     fn unlogged(written: &Written) -> Option<Bytes> {
         match written {
-            Written::Changed(_) | Written::Repeated(_) => None,
+            Written::Changed(..) | Written::Repeated(_) => None,
             // A group stores returned attributes only encrypted, which the router does not do. An
             // empty outcome says that the write has succeeded.
             Written::Unchanged(outcome) | Written::Unspecified(outcome) => {

@@ -348,25 +348,66 @@ impl Servers {
         upstream: &Endpoint,
         settings: &[&str],
     ) -> Result<Endpoint> {
-        let [listen, peers, ops] = [(); 3].map(|()| free_port());
-        let process = self.spawn(
-            Command::new(self.bin.join("dax-proxy"))
-                .arg("serve")
-                .args(["--upstream", &upstream.url, "--region", "us-east-1", "--credentials-file"])
-                .arg(self.folder.join("credentials.json"))
-                .arg("--data-dir")
-                .arg(self.folder.join(format!("proxy-{listen}")))
-                .args(settings)
-                .args(["--listen", &format!("127.0.0.1:{listen}")])
-                .args(["--peer-listen", &format!("127.0.0.1:{peers}")])
-                .args(["--ops-listen", &format!("127.0.0.1:{ops}")])
-                .env("AWS_ACCESS_KEY_ID", root_key().id)
-                .env("AWS_SECRET_ACCESS_KEY", root_key().secret),
-        )?;
-        let mut endpoint =
-            self.endpoint(label, listen, Some(ops), Some(root_key()), process).await?;
-        endpoint.cache = true;
-        Ok(endpoint)
+        let ports = [(); 3].map(|()| free_port());
+        let process = self.spawn(self.serve_cache(&upstream.url, ports).args(settings))?;
+        self.cache_endpoint(label, ports, process).await
+    }
+
+    /// Starts three cache nodes whose first one is the primary, and a sidecar of the last one. The sidecar comes last.
+    pub(crate) async fn cache_cluster(
+        &self,
+        upstream: &[Endpoint],
+        settings: &[&str],
+    ) -> Result<Vec<Endpoint>> {
+        let upstream = Vec::from_iter(upstream.iter().map(|node| &*node.url)).join(",");
+        let [nodes @ .., sidecar] = [(); 4].map(|()| [(); 3].map(|()| free_port()));
+        let peers = nodes.map(|[listen, peers, _]| format!("cache-{listen}=127.0.0.1:{peers}"));
+        let mut processes = Vec::new();
+        for ports @ [listen, ..] in nodes {
+            let mut command = self.serve_cache(&upstream, ports);
+            command.args(["--insecure-peers", "--peers", &peers.join(",")]).args(settings);
+            processes.push(self.spawn(command.arg(format!("--node-name=cache-{listen}")))?);
+        }
+        let mut endpoints = Vec::new();
+        for (ports, process) in nodes.into_iter().zip(processes) {
+            endpoints.push(self.cache_endpoint("cache node", ports, process).await?);
+        }
+        let mut command = self.cache_command("sidecar", sidecar);
+        let process = self.spawn(command.args(["--cluster", &endpoints[2].url]))?;
+        endpoints.push(self.cache_endpoint("sidecar", sidecar, process).await?);
+        Ok(endpoints)
+    }
+
+    fn serve_cache(&self, upstream: &str, ports @ [listen, peers, _]: [u16; 3]) -> Command {
+        let mut command = self.cache_command("serve", ports);
+        command
+            .args(["--upstream", upstream, "--credentials-file"])
+            .arg(self.folder.join("credentials.json"))
+            .arg("--data-dir")
+            .arg(self.folder.join(format!("proxy-{listen}")))
+            .args(["--peer-listen", &format!("127.0.0.1:{peers}")]);
+        command
+    }
+
+    fn cache_command(&self, mode: &str, [listen, _, ops]: [u16; 3]) -> Command {
+        let mut command = Command::new(self.bin.join("dax-proxy"));
+        command
+            .args([mode, "--region", "us-east-1"])
+            .args(["--listen", &format!("127.0.0.1:{listen}")])
+            .args(["--ops-listen", &format!("127.0.0.1:{ops}")])
+            .env("AWS_ACCESS_KEY_ID", root_key().id)
+            .env("AWS_SECRET_ACCESS_KEY", root_key().secret);
+        command
+    }
+
+    async fn cache_endpoint(
+        &self,
+        label: &str,
+        [listen, _, ops]: [u16; 3],
+        process: u32,
+    ) -> Result<Endpoint> {
+        let endpoint = self.endpoint(label, listen, Some(ops), Some(root_key()), process).await?;
+        Ok(Endpoint { cache: true, ..endpoint })
     }
 
     async fn endpoint(

@@ -123,7 +123,7 @@ impl<'a> Programs<'a> {
             local_command(&program_path(self.profile, "dax-proxy"), &self.addresses.first.api);
         command
             .args(["dev", "--upstream", &upstreams.join(","), "--listen", &cache.api])
-            .args(["--ops-listen", &cache.ops, "--fresh-queries", "--data-dir"])
+            .args(["--ops-listen", &cache.ops, "--coherent", "--data-dir"])
             .arg(self.folder.join(cache.name));
         if let Some(own) = &cache.peer {
             let peer = |peer: &CacheNode| Some(format!("{}={}", peer.name, peer.peer.as_ref()?));

@@ -22,6 +22,9 @@ const SEEDS: &[(&str, &str)] = &[
     ("STATOR_APPLICATION_SEEDS", "12"),
     ("STATOR_CHURN_SEEDS", "24"),
     ("STATOR_RESHAPE_SEEDS", "32"),
+    ("STATOR_FEED_SEEDS", "32"),
+    ("STATOR_HOT_SEEDS", "24"),
+    ("STATOR_LATE_SEEDS", "16"),
     ("STATOR_RESTORE_SEEDS", "24"),
     ("STATOR_STORE_SEEDS", "80"),
     ("STATOR_GLOBAL_SEEDS", "12"),
@@ -35,7 +38,8 @@ const SEEDS: &[(&str, &str)] = &[
 const SEEDED_TESTS: &str = "test(/_caught$/) | test(three_nodes_keep_their_promises) | test(the_invariants_hold) \
     | test(no_write_is_lost_or_made_twice) | test(restored_as_of::) | test(store_faults::) | test(model_test::) | test(placement::) \
     | test(regions_converge_and) | test(in_any_order) | test(in_every_world) | test(stays_bounded_through) \
-    | test(applications_get_correct_answers)";
+    | test(applications_get_correct_answers) | test(no_mark_skips_a_write) | test(a_hot_item_is_linearizable) \
+    | test(no_message_takes_effect)";
 
 const ENDURANCE: &[(&str, &str)] = &[
     ("STATOR_RECOVERED_TABLES", "2000"),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _};
 
-use stator_log_directory::{LogDirectory, LogFile};
+use crate::{LogDirectory, LogFile};
 
 const FILE: &str = "watermark";
 const MAGIC: &[u8; 8] = b"STATORWM";
@@ -18,19 +18,25 @@ const VERSION: u8 = 1;
 /// Less than a sector, so a write of it is atomic.
 const SIZE: usize = 45;
 
+/// The content of the file.
 #[derive(Copy, Clone, Debug, Eq, PartialEq)]
-pub(super) struct Watermark {
-    pub(super) salt: u64,
+pub struct Watermark {
+    /// The salt of the log that the file belongs to.
+    pub salt: u64,
     /// The oldest segment that the log needs.
-    pub(super) first_segment: u64,
+    pub first_segment: u64,
     /// The segment that holds `last_batch`.
-    pub(super) last_segment: u64,
-    pub(super) last_batch: u64,
+    pub last_segment: u64,
+    /// The newest batch that was synced.
+    pub last_batch: u64,
 }
 
 impl Watermark {
     /// `None` if the file is missing or invalid. Earlier releases do not write it, and the log is complete without it.
-    pub(super) fn read(directory: &dyn LogDirectory) -> io::Result<Option<Self>> {
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn read(directory: &dyn LogDirectory) -> io::Result<Option<Self>> {
         let mut bytes = [0; SIZE];
         match directory.open(FILE).and_then(|file| file.read_at(0, &mut bytes)) {
             Ok(()) => Ok(Self::decode(&bytes)),
@@ -42,7 +48,10 @@ impl Watermark {
     }
 
     /// Opens the file for [`Watermark::write`], and creates it if it is missing.
-    pub(super) fn open(directory: &dyn LogDirectory) -> io::Result<Arc<dyn LogFile>> {
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn open(directory: &dyn LogDirectory) -> io::Result<Arc<dyn LogFile>> {
         match directory.open(FILE) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let file = directory.create(FILE, 0)?;
@@ -54,7 +63,10 @@ impl Watermark {
     }
 
     /// Does not sync.
-    pub(super) fn write(&self, file: &dyn LogFile) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn write(&self, file: &dyn LogFile) -> io::Result<()> {
         file.write_at(0, &self.encode())
     }
 

@@ -1,19 +1,23 @@
-//! The calls of DynamoDB Streams.
+//! The calls of DynamoDB Streams and their pace, for every reader of a stream: triggers, migrations and the coherent cache.
 
+mod pace;
+
+use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
-use stator_client::{CallError, Client, Pause};
 use stator_model::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
-use super::Record;
+pub use self::pace::{EMPTY_PAGES_MAX, POLL_EVERY, Pace, Place};
+use crate::{CallError, Client, Pause};
 
 /// How long Amazon DynamoDB keeps records. It applies unless the endpoint reports its own retention, as Stator does.
 const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
@@ -24,9 +28,62 @@ const DESCRIBE_EVERY: Duration = Duration::from_millis(200);
 /// How long a call outside a cursor is retried while the endpoint throttles it.
 const THROTTLING_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) struct Stream {
-    client: Arc<Client>,
-    pub(super) arn: String,
+/// The body of a successful answer, once it has arrived.
+pub type Answering<'a> = Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send + 'a>>;
+
+/// Sends signed calls to an endpoint of DynamoDB Streams.
+pub trait Endpoint: Send + Sync + 'static {
+    /// Returns what messages call the endpoint.
+    fn name(&self) -> &str;
+
+    /// Returns the time of the caller's wall clock.
+    fn now(&self) -> SystemTime;
+
+    /// Sends a call once.
+    fn send<'a>(&'a self, operation: &'a str, body: Bytes) -> Answering<'a>;
+
+    /// Sends a call, and retries failures that may pass.
+    fn send_with_retries<'a>(&'a self, operation: &'a str, body: Bytes) -> Answering<'a>;
+}
+
+impl Endpoint for Client {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn now(&self) -> SystemTime {
+        self.clock.now()
+    }
+
+    fn send<'a>(&'a self, operation: &'a str, body: Bytes) -> Answering<'a> {
+        Box::pin(self.call_once(operation, body))
+    }
+
+    fn send_with_retries<'a>(&'a self, operation: &'a str, body: Bytes) -> Answering<'a> {
+        Box::pin(self.call(operation, body.to_vec()))
+    }
+}
+
+/// One record of a stream.
+#[derive(Clone, Debug)]
+pub struct Record {
+    /// The record's position in its shard: a decimal number that grows.
+    pub sequence_number: String,
+    /// `ApproximateCreationDateTime`.
+    pub created: Timestamp,
+    /// The same time in microseconds, if the endpoint tells it.
+    pub exact_time: Option<Timestamp>,
+    /// The member `dynamodb.Keys`.
+    pub keys: Box<RawValue>,
+    /// The whole record, as GetRecords sent it.
+    pub json: Box<RawValue>,
+}
+
+/// One stream at an endpoint.
+pub struct Stream {
+    client: Arc<dyn Endpoint>,
+    /// The stream's ARN.
+    pub arn: String,
     assumed_retention: Duration,
     known: Mutex<Known>,
     next_description: Mutex<Instant>,
@@ -41,35 +98,51 @@ struct Known {
     retention: Option<Duration>,
 }
 
-pub(super) struct Description {
-    pub(super) is_disabled: bool,
-    pub(super) created: Option<Timestamp>,
-    pub(super) shards: Vec<ShardDescription>,
+/// What DescribeStream says, over all its pages.
+pub struct Description {
+    /// Whether the stream gets no more records.
+    pub is_disabled: bool,
+    /// When the stream was created.
+    pub created: Option<Timestamp>,
+    /// The listed shards.
+    pub shards: Vec<ShardDescription>,
     /// The number of calls that it took.
-    pub(super) pages: usize,
+    pub pages: usize,
 }
 
+/// A shard as DescribeStream lists it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct ShardDescription {
-    pub(super) shard_id: String,
-    pub(super) parent_shard_id: Option<String>,
+pub struct ShardDescription {
+    /// `ShardId`.
+    pub shard_id: String,
+    /// `ParentShardId`.
+    pub parent_shard_id: Option<String>,
+    /// `SequenceNumberRange`.
     #[serde(default)]
-    pub(super) sequence_number_range: Range,
+    pub sequence_number_range: Range,
 }
 
+/// The sequence numbers of a shard.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Range {
-    pub(super) starting_sequence_number: Option<String>,
-    pub(super) ending_sequence_number: Option<String>,
+pub struct Range {
+    /// The first one.
+    pub starting_sequence_number: Option<String>,
+    /// The last one. `None` while the shard is open.
+    pub ending_sequence_number: Option<String>,
 }
 
+/// Where an iterator begins.
 #[derive(Clone, Copy)]
-pub(super) enum IteratorType<'a> {
+pub enum IteratorType<'a> {
+    /// At the oldest record.
     TrimHorizon,
+    /// After the newest record.
     Latest,
+    /// At the record with this sequence number.
     At(&'a str),
+    /// After the record with this sequence number.
     After(&'a str),
 }
 
@@ -79,24 +152,28 @@ struct IteratorAnswer {
     shard_iterator: String,
 }
 
-pub(super) struct Page {
-    pub(super) records: Vec<Record>,
+/// An answer to GetRecords.
+pub struct Page {
+    /// The records, in the order of the shard.
+    pub records: Vec<Record>,
     /// `None` at the end of a closed shard.
-    pub(super) next_iterator: Option<String>,
+    pub next_iterator: Option<String>,
     /// The endpoint has waited for records, so an empty page is the tip of the shard.
-    pub(super) has_waited: bool,
+    pub has_waited: bool,
 }
 
 impl ShardDescription {
-    pub(super) fn is_closed(&self) -> bool {
+    /// Whether the shard gets no more records.
+    pub fn is_closed(&self) -> bool {
         self.sequence_number_range.ending_sequence_number.is_some()
     }
 }
 
 impl Stream {
-    pub(super) fn new(client: &Arc<Client>, arn: &str, retention: Option<Duration>) -> Self {
+    /// `retention` holds unless the endpoint reports its own. `None` means Amazon's 24 hours.
+    pub fn new(client: &Arc<impl Endpoint>, arn: &str, retention: Option<Duration>) -> Self {
         Self {
-            client: Arc::clone(client),
+            client: Arc::clone(client) as Arc<dyn Endpoint>,
             arn: arn.to_owned(),
             assumed_retention: retention.unwrap_or(RETENTION),
             known: Mutex::default(),
@@ -104,17 +181,18 @@ impl Stream {
         }
     }
 
-    pub(super) fn now(&self) -> Timestamp {
-        Timestamp::try_from(self.client.clock.now()).unwrap_or(Timestamp::MAX)
+    /// Returns the time of the reader's wall clock.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::try_from(self.client.now()).unwrap_or(Timestamp::MAX)
     }
 
     /// Stator tells its own with each page.
-    pub(super) fn retention(&self) -> Duration {
+    pub fn retention(&self) -> Duration {
         self.known.lock().retention.unwrap_or(self.assumed_retention)
     }
 
     /// Returns the retention once a page has told it. If none has, reads one of `shard_id`.
-    pub(super) async fn learn_retention(
+    pub async fn learn_retention(
         &self,
         shard_id: Option<&str>,
     ) -> Result<Option<Duration>, CallError> {
@@ -127,17 +205,17 @@ impl Stream {
     }
 
     /// Whether the endpoint is known to be Stator, which has no empty pages before the end of a closed shard.
-    pub(super) fn has_exact_tips(&self) -> bool {
+    pub fn has_exact_tips(&self) -> bool {
         self.known.lock().retention.is_some()
     }
 
     /// When the stream was created, by its last description.
-    pub(super) fn created(&self) -> Option<Timestamp> {
+    pub fn created(&self) -> Option<Timestamp> {
         self.known.lock().created
     }
 
     /// Returns all shards, or the children of `parent`. All `workers` share the rate limit of DescribeStream.
-    pub(super) async fn describe(
+    pub async fn describe(
         &self,
         parent: Option<&str>,
         workers: usize,
@@ -185,7 +263,7 @@ impl Stream {
     }
 
     /// Returns the ARNs of all streams of the tables with this name.
-    pub(super) async fn siblings(&self, table: &str) -> Result<Vec<String>, CallError> {
+    pub async fn siblings(&self, table: &str) -> Result<Vec<String>, CallError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Answer {
@@ -207,7 +285,8 @@ impl Stream {
         }
     }
 
-    pub(super) async fn iterator(
+    /// Returns an iterator. It makes one attempt.
+    pub async fn iterator(
         &self,
         shard_id: &str,
         start: IteratorType<'_>,
@@ -217,7 +296,7 @@ impl Stream {
     }
 
     /// Returns an iterator at LATEST. Unlike [`Self::iterator`], it retries.
-    pub(super) async fn latest_iterator(&self, shard_id: &str) -> Result<String, CallError> {
+    pub async fn latest_iterator(&self, shard_id: &str) -> Result<String, CallError> {
         let request = self.iterator_request(shard_id, IteratorType::Latest);
         Ok(self.call::<IteratorAnswer>("GetShardIterator", &request).await?.shard_iterator)
     }
@@ -237,7 +316,8 @@ impl Stream {
         request
     }
 
-    pub(super) async fn records(&self, iterator: &str, may_wait: bool) -> Result<Page, CallError> {
+    /// Reads one page. With `may_wait`, Stator holds the call until there is a record.
+    pub async fn records(&self, iterator: &str, may_wait: bool) -> Result<Page, CallError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Answer {
@@ -278,11 +358,13 @@ impl Stream {
     ) -> Result<T, CallError> {
         let (mut pause, deadline) = (Pause::default(), Instant::now() + THROTTLING_TIMEOUT);
         loop {
-            match self.client.read(operation, request).await {
+            match self.client.send_with_retries(operation, request.to_string().into()).await {
                 Err(error)
                     if error.has_code(ErrorCode::LimitExceededException)
                         && Instant::now() < deadline => {}
-                outcome => return outcome,
+                answer => {
+                    return serde_json::from_slice(&answer?).map_err(|_| self.invalid(operation));
+                }
             }
             pause.wait().await;
         }
@@ -293,21 +375,22 @@ impl Stream {
         operation: &str,
         request: &Value,
     ) -> Result<T, CallError> {
-        let answer = self.client.call_once(operation, request.to_string().into()).await?;
+        let answer = self.client.send(operation, request.to_string().into()).await?;
         serde_json::from_slice(&answer).map_err(|_| self.invalid(operation))
     }
 
     fn invalid(&self, operation: &str) -> CallError {
-        CallError::Declined(format!("{} sent an invalid answer to {operation}", self.client.name))
+        CallError::Declined(format!("{} sent an invalid answer to {operation}", self.client.name()))
     }
 }
 
-pub(super) fn table_of(stream_arn: &str) -> Option<&str> {
+/// Returns the table's name in the ARN of a stream.
+pub fn table_of(stream_arn: &str) -> Option<&str> {
     stream_arn.split('/').nth(1)
 }
 
 /// Returns when a stream was enabled. The last part of its ARN is that time.
-pub(super) fn enabled_at(stream_arn: &str) -> Option<Timestamp> {
+pub fn enabled_at(stream_arn: &str) -> Option<Timestamp> {
     timestamp(&stream_arn.rsplit('/').next()?.into())
 }
 
@@ -335,7 +418,7 @@ fn record(json: Box<RawValue>) -> Option<Record> {
 }
 
 /// Seconds since 1970. Some emulators send a date and time in UTC instead.
-pub(super) fn timestamp(value: &Value) -> Option<Timestamp> {
+pub fn timestamp(value: &Value) -> Option<Timestamp> {
     if let Some(text) = value.as_str() {
         return text.parse().or_else(|_| format!("{text}Z").parse()).ok();
     }

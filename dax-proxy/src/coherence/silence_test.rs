@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use serde_json::json;
 use stator_dax_cache::store::MokaStore;
-use stator_dax_cache::{CacheKey, CachedItem, WriteOutcome};
+use stator_dax_cache::{CachedItem, WriteOutcome};
 use stator_dax_upstream::Exchange;
 use stator_kit::clock::SystemWallClock;
 use stator_kit::http::ClientError;
-use tokio::time::timeout;
+use stator_kit::task::TaskOwner;
 
 use super::*;
 
@@ -58,7 +59,8 @@ impl Exchange for Store {
                     *self.described.lock() += 1;
                     let range = json!({"StartingSequenceNumber": "1"});
                     let shard = json!({"ShardId": "shard-1", "SequenceNumberRange": range});
-                    (200, json!({"StreamDescription": {"Shards": [shard]}}))
+                    let described = json!({"StreamStatus": "ENABLED", "Shards": [shard]});
+                    (200, json!({"StreamDescription": described}))
                 }
                 "GetShardIterator" => (200, json!({"ShardIterator": "here"})),
                 _ => (200, json!({"Records": [], "NextShardIterator": "here"})),
@@ -74,7 +76,7 @@ struct World {
     store: Arc<Store>,
     tables: Arc<Tables>,
     items: Arc<ItemCache<Failure>>,
-    invalidation: Arc<StreamInvalidation>,
+    coherence: Arc<Coherence>,
 }
 
 impl World {
@@ -88,20 +90,22 @@ impl World {
         };
         let tables = Tables::new(Arc::new(upstream()), tasks.clone());
         let items = ItemCache::new(Box::new(MokaStore::new(1 << 20, None)), None);
-        let invalidation = StreamInvalidation::new(
-            upstream(),
-            Arc::clone(&tables),
-            Arc::clone(&items),
-            Arc::new(Metrics::default()),
-            tasks,
-        );
-        Self { store, tables, items, invalidation }
+        let coherence = Coherence::new(CoherenceParts {
+            feed: None,
+            streams: Arc::new(upstream()),
+            tables: Arc::clone(&tables),
+            items: Arc::clone(&items),
+            sidecars: Arc::new(Feed::new(0)),
+            metrics: Arc::default(),
+        });
+        tasks.spawn_background("coherence", Arc::clone(&coherence).run(None));
+        Self { store, tables, items, coherence }
     }
 
     /// What a request does first.
     async fn table(&self) -> Arc<Table> {
         let table = self.tables.get("t", Instant::now()).await.unwrap();
-        self.invalidation.watch(&table);
+        self.coherence.await_first_mark(&table).await;
         table
     }
 
@@ -134,9 +138,15 @@ async fn hits_pause_while_the_stream_hangs_and_resume_with_the_same_entries() {
     *world.store.mood.lock() = Mood::Hangs;
     sleep(Duration::from_secs(2)).await;
     assert!(!world.holds_it().await);
+    assert_eq!(world.coherence.warning(), None);
+    sleep(Duration::from_secs(6)).await;
+    assert!(
+        world.coherence.warning().unwrap().ends_with("the endpoint of streams does not answer")
+    );
     *world.store.mood.lock() = Mood::Answers;
-    sleep(Duration::from_secs(2)).await;
+    sleep(Duration::from_secs(4)).await;
     assert!(world.holds_it().await);
+    assert_eq!(world.coherence.warning(), None);
 }
 
 /// A name server, or a node that has just started, may fail to find a stream that exists.
@@ -146,11 +156,12 @@ async fn a_stream_that_was_not_there_once_is_followed_again() {
     world.table().await;
     sleep(Duration::from_secs(1)).await;
     world.hold_an_item().await;
+    assert!(world.holds_it().await);
     let described = *world.store.described.lock();
     *world.store.mood.lock() = Mood::IsNotThere;
     let followed_again = async {
         while *world.store.described.lock() == described {
-            sleep(READ_EVERY).await;
+            sleep(ROLE_EVERY).await;
             world.table().await;
         }
     };
