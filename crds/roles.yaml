@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: Role
     plural: roles
+    shortNames:
+    - ddbrole
     singular: role
   scope: Namespaced
   versions:
@@ -54,7 +56,7 @@ spec:
                 minimum: 3600.0
                 type: integer
               name:
-                description: "Name in IAM. Absent: the name of this object."
+                description: "Name in IAM. For a guest, the operator puts `role_@NAMESPACE@` before it. Absent: the name of this object."
                 maxLength: 64
                 minLength: 1
                 pattern: ^[a-zA-Z0-9_+=,.@-]+$
@@ -97,16 +99,18 @@ spec:
                     minItems: 1
                     type: array
                   storageCluster:
-                    description: "The `StorageCluster` of this namespace. Absent: `default`."
-                    maxLength: 40
+                    description: "The `StorageCluster`: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Absent: `default`."
+                    maxLength: 104
                     minLength: 1
-                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                     type: string
                 type: object
             type: object
             x-kubernetes-validations:
             - message: exactly one of assumeRolePolicyDocument and stator.serviceAccounts must be given
               rule: has(self.assumeRolePolicyDocument) != (has(self.stator) && has(self.stator.serviceAccounts))
+            - message: "policies, policyRefs and permissionsBoundary: not allowed for a guest; use inlinePolicies"
+              rule: "!(has(self.stator) && has(self.stator.storageCluster) && self.stator.storageCluster.contains('/')) || !(has(self.policies) || has(self.policyRefs) || has(self.permissionsBoundary))"
           status:
             default:
               observedGeneration: -1

@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: StorageCluster
     plural: storageclusters
+    shortNames:
+    - ddbcluster
     singular: storagecluster
   scope: Namespaced
   versions:
@@ -33,6 +35,15 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
+    - jsonPath: .status.diskUsedPercent
+      name: Disk-%
+      type: integer
+    - jsonPath: .status.admittedGuests
+      name: Guests
+      type: integer
+    - jsonPath: .status.unprotectedTables.count
+      name: Unprotected
+      type: integer
     - jsonPath: .status.image
       name: Image
       priority: 1
@@ -683,6 +694,11 @@ spec:
                 - fieldPath: .copyTo
                   message: "copyTo.destination: must not overlap destination"
                   rule: "!has(self.copyTo) || !((self.copyTo.destination + '/').startsWith(self.destination + '/') || (self.destination + '/').startsWith(self.copyTo.destination + '/'))"
+              deletionProtectionEnabled:
+                description: |-
+                  Kubernetes refuses to delete this object, unless its namespace is being deleted. It needs the chart's `webhook.enabled`.
+                  Absent: false.
+                type: boolean
               encryption:
                 description: Encrypts volumes and backups, and opens those of `restore`. It cannot be undone.
                 properties:
@@ -819,7 +835,7 @@ spec:
               guests:
                 description: Other namespaces that keep tables here. Removing one revokes its grants, and keeps its tables.
                 items:
-                  description: A namespace whose Tables, Backups and pods may name the cluster as `NAMESPACE/NAME`.
+                  description: A namespace whose Tables, Backups, Roles, AccessKeys and pods may name the cluster as `NAMESPACE/NAME`.
                   properties:
                     adoptTables:
                       description: |-
@@ -833,6 +849,14 @@ spec:
                       format: int64
                       maximum: 1000000000.0
                       minimum: 1.0
+                      type: integer
+                    maxServiceAccounts:
+                      description: |-
+                        The most identities: the service accounts that its Tables give grants to, and its Triggers, Roles and AccessKeys. Each takes
+                        from the cluster's space for identities. Absent: no limit.
+                      format: int32
+                      maximum: 10000.0
+                      minimum: 0.0
                       type: integer
                     maxTables:
                       description: "The most tables, with those whose `Table` was deleted. Absent: only the cluster's quota applies."
@@ -1140,8 +1164,11 @@ spec:
                     description: Annotations of the Service, such as those that make a load balancer internal.
                     type: object
                   trafficDistribution:
-                    description: "`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node."
+                    description: |-
+                      `PreferSameZone` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.34, and its older name
+                      `PreferClose` needs 1.31. Absent: to any node.
                     enum:
+                    - PreferSameZone
                     - PreferClose
                     type: string
                   type:
@@ -1274,6 +1301,10 @@ spec:
               observedGeneration: -1
             description: Observed state of the storage cluster.
             properties:
+              admittedGuests:
+                description: The number of admitted guests. Absent without `spec.guests`.
+                format: int64
+                type: integer
               backupLocation:
                 description: |-
                   URL of the cluster's folder with its backups. To bring the tables back after the loss of this cluster, name it in
@@ -1319,6 +1350,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              diskUsedPercent:
+                description: How full the fullest disk is, in steps of five percent. The node's reserve counts as used.
+                format: int64
+                type: integer
               drainObstacle:
                 description: Why the disruption budget lets no ready pod go, so that `kubectl drain` waits. Absent while one pod may go.
                 type: string
@@ -1602,6 +1637,21 @@ spec:
                 - secretName
                 - serverName
                 - stage
+                type: object
+              unprotectedTables:
+                description: The tables that a restore of this cluster would not bring back. Absent without a backup store, or while the nodes do not say.
+                properties:
+                  count:
+                    description: Their number.
+                    format: int64
+                    type: integer
+                  names:
+                    description: The first 20 names.
+                    items:
+                      type: string
+                    type: array
+                required:
+                - count
                 type: object
               unwellNodes:
                 description: The storage nodes that do not serve, with the reason that they report.

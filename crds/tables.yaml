@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: Table
     plural: tables
+    shortNames:
+    - ddb
     singular: table
   scope: Namespaced
   versions:
@@ -26,6 +28,19 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
+      type: string
+    - jsonPath: .status.itemCount
+      name: Items
+      type: integer
+    - jsonPath: .status.stator.size
+      name: Size
+      type: string
+    - jsonPath: .status.stator.recoveryPoint
+      name: Recovery
+      type: string
+    - jsonPath: .spec.tableName
+      name: Table
+      priority: 1
       type: string
     - jsonPath: .status.conditions[?(@.type=="ACK.ResourceSynced")].status
       name: Synced
@@ -70,6 +85,7 @@ spec:
                       - S
                       - "N"
                       - B
+                      maxLength: 1
                       type: string
                   required:
                   - attributeName
@@ -550,6 +566,11 @@ spec:
                         maxLength: 253
                         minLength: 1
                         type: string
+                      backupARN:
+                        description: The ARN of a backup in the same storage cluster. It needs no `Backup` object, and its table may be deleted.
+                        maxLength: 1024
+                        pattern: ^arn:[^/\s]+/[^/\s]+/backup/[^/\s]+$
+                        type: string
                       location:
                         description: |-
                           URL of a folder with a backup, such as `status.stator.location` of a `Backup`, or of the folder with a table's changes. The
@@ -570,11 +591,11 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: "restore: exactly one of backup, location and sourceTableName must be given"
-                      rule: "[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1"
+                    - message: "restore: exactly one of backup, backupARN, location and sourceTableName must be given"
+                      rule: "[has(self.backup), has(self.backupARN), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1"
                     - fieldPath: .restoreDateTime
                       message: "restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table's changes"
-                      rule: "!(has(self.backup) && has(self.restoreDateTime))"
+                      rule: "!((has(self.backup) || has(self.backupARN)) && has(self.restoreDateTime))"
                   storageCluster:
                     description: |-
                       The `StorageCluster` that holds the table: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Cannot be changed.
@@ -933,14 +954,14 @@ spec:
                       description: Name of the index.
                       type: string
                     indexSizeBytes:
-                      description: Size in bytes when the status was last written.
+                      description: Size in bytes, rounded down to two digits.
                       format: int64
                       type: integer
                     indexStatus:
                       description: "`CREATING`, `UPDATING`, `DELETING` or `ACTIVE`."
                       type: string
                     itemCount:
-                      description: Number of entries when the status was last written.
+                      description: Number of entries, rounded down to two digits.
                       format: int64
                       type: integer
                     keySchema:
@@ -1023,7 +1044,7 @@ spec:
                 description: Version of global tables.
                 type: string
               itemCount:
-                description: Number of items when the status was last written.
+                description: Number of items, rounded down to two digits. Absent while the database does not answer.
                 format: int64
                 type: integer
               latestStreamARN:
@@ -1176,6 +1197,9 @@ spec:
                         format: int64
                         type: integer
                     type: object
+                  recoveryPoint:
+                    description: "How far the latest restorable time lies back: `<5m`, `<1h`, `<1d` or `>1d`. `off` without point-in-time recovery."
+                    type: string
                   remainingFields:
                     description: The fields that were removed from the manifest, and whose settings still differ from their defaults.
                     items:
@@ -1258,6 +1282,9 @@ spec:
                       type: string
                     description: Hashes of the settings that Regions share, as last applied from this manifest. Only an edited one overrides another Region.
                     type: object
+                  size:
+                    description: "`tableSizeBytes` with a unit."
+                    type: string
                   storageCluster:
                     description: The `StorageCluster` that holds the table.
                     type: string
@@ -1268,7 +1295,7 @@ spec:
                 description: Id of the table, a UUID. A table that is deleted and created again gets another one.
                 type: string
               tableSizeBytes:
-                description: Size in bytes when the status was last written.
+                description: Size in bytes, rounded down to two digits. Absent while the database does not answer.
                 format: int64
                 type: integer
               tableStatus:
@@ -1277,6 +1304,10 @@ spec:
             type: object
         title: Table
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.attributeDefinitions
+          message: "attributeDefinitions: the type of a key attribute of the table cannot change"
+          rule: "!has(self.spec) || !has(oldSelf.spec) || !has(oldSelf.status) || !has(oldSelf.status.conditions) || !oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.status == 'True') || self.spec.keySchema.all(k, ['S', 'N', 'B'].all(t, self.spec.attributeDefinitions.exists(d, d.attributeName == k.attributeName && d.attributeType == t) == oldSelf.spec.attributeDefinitions.exists(d, d.attributeName == k.attributeName && d.attributeType == t)))"
     served: true
     storage: true
     subresources:

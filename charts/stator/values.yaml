@@ -73,6 +73,7 @@ crds:
 webhook:
   # Give each pod with the annotation `stator.dev/dax-sidecar: NAME` a cache of its own, in front of the DaxCluster NAME.
   # Give each pod with `stator.dev/identity: NAME` a role in the StorageCluster NAME.
+  # Also install the admission policies that warn of annotations without effect, and protect a StorageCluster against deletion.
   enabled: true
   # The port of the operator's pod that the API server calls. A private GKE cluster needs 10250, or a firewall rule.
   port: 9443
@@ -160,7 +161,8 @@ storageCluster:
   # Requests and limits of each storage node. Raise them with more data or connections.
   # The processor request defaults to 250m, and to 100m where `auto` has found one Kubernetes node.
   # The memory request defaults to what a node with full caches uses under its limit: 800Mi of 2Gi. Where `auto` has found one
-  # Kubernetes node, it is at most 512Mi. A Kubernetes node that runs short of memory first evicts pods that exceed their request.
+  # Kubernetes node, it is at most 512Mi. For production, set it to the limit: a Kubernetes node that runs short of memory first evicts
+  # pods that exceed their request, and counts the page cache.
   resources:
     limits: {memory: 2Gi}
 
@@ -173,9 +175,14 @@ daxCluster:
     replicas: 3
     # Memory for the caches of each cache node. Its pod requests a quarter more, and 64 MiB.
     memory: 128Mi
-    itemTTL: 5m
-    queryTTL: 5m
-    # Whether a Query sees every write through the cache. A miss then costs a strongly consistent read.
+    # Whether writes that bypass the cache show within a second. Hits then pause while the database has no leader.
+    # `fillConsistency: eventual` turns it off.
+    coherent: true
+    # How long an item is served. Absent: no limit for a coherent cache, and otherwise 5m.
+    # itemTTL: 5m
+    # The same for a result of Query or Scan.
+    # queryTTL: 5m
+    # Whether a Query or Scan sees every write through the cache. A miss then costs a strongly consistent read.
     freshQueries: true
     # A claim for each cache node, which ties its pod to the volume's machine or zone.
     # volume:

@@ -154,6 +154,17 @@ impl Kubernetes {
         Ok((written, Written::Changed))
     }
 
+    /// Asks whether the API server would accept a write of `child`, and writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// The refusal of the API server, and [`ConvergeError::NotOurs`].
+    pub async fn dry_run(&self, child: &Child) -> Result<(), ConvergeError> {
+        let (api, _) = self.live(child).await?;
+        api.patch(&child.name, &forced().dry_run(), &Patch::Apply(&child.body)).await?;
+        Ok(())
+    }
+
     /// Deletes a child that is no longer wanted, if it exists and the operator has created it.
     ///
     /// # Errors
@@ -394,6 +405,30 @@ impl Kubernetes {
             .cloned()
             .collect();
         self.set_finalizers(object, &others).await
+    }
+
+    /// Sets an annotation of one of our objects, or removes it. An object that is gone needs none.
+    ///
+    /// # Errors
+    ///
+    /// Those of the API server.
+    pub async fn annotate<K>(
+        &self,
+        object: &K,
+        (annotation, value): (&str, Option<&str>),
+    ) -> kube::Result<()>
+    where
+        K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+            + Clone
+            + Debug
+            + DeserializeOwned,
+    {
+        let (api, name) = self.of(object);
+        let body = json!({"metadata": {"annotations": {annotation: value}}});
+        match api.patch(&name, &as_ourselves(), &Patch::Merge(&body)).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            patched => patched.map(drop),
+        }
     }
 
     /// A merge patch replaces the whole list. With the version that was read, no finalizer that another program has added

@@ -221,6 +221,7 @@ async fn apply_table(
             objection: None,
             creates_default: true,
             loss: None,
+            lacks_data: None,
             is_strict: false,
             global: None,
         });
@@ -289,8 +290,8 @@ mod tests {
     use crate::{
         crd::TableSpec,
         plan::{
-            table::tests::orders_in_service,
             table_changes::{ServiceTable, TableChange},
+            testing::orders_in_service,
         },
     };
 

@@ -24,11 +24,9 @@ use crate::{
     crd::storage_cluster::{ClientService, PodSecurityContext},
     defaults::Defaults,
     diff,
-    names::FIELD_MANAGER,
+    json::extend,
+    names::{FIELD_MANAGER, MANAGED_BY},
 };
-
-/// The label with the program that has created an object.
-pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 
 /// An object that the operator keeps as it describes it.
 #[derive(Clone, Debug, PartialEq)]
@@ -222,13 +220,6 @@ pub(crate) fn with_requests(given: &Map<String, Value>, requests: &Value) -> Val
         }
     }
     Value::Object(resources)
-}
-
-/// Adds the members of `more` to an object.
-pub(crate) fn extend(object: &mut Value, more: Value) {
-    if let (Value::Object(object), Value::Object(more)) = (object, more) {
-        object.extend(more);
-    }
 }
 
 fn append(object: &mut Value, pointer: &str, items: Vec<Value>) {

@@ -195,7 +195,7 @@ impl Starter {
             watch_config(),
             // Tables wait for their storage cluster.
             move |cluster| {
-                shared.surroundings.invalidate(cluster.meta());
+                surroundings::invalidate(cluster.meta(), &shared);
                 neighbours(&known, cluster.meta())
             },
         );

@@ -31,7 +31,7 @@ pub use grantors::grantors;
 pub use kube_nodes::{kube_node_labels, lost_kube_nodes};
 pub use named::GetNamed;
 pub use refusals::refused_pods;
-pub use sets::{listed_nodes, placement, storage_sets};
+pub use sets::{limits_memory, listed_nodes, placement, storage_sets};
 pub use volumes::stranded_pods;
 
 /// A pod with the address and start time that a probe of its ops port needs.

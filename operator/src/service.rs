@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use stator_admin_api::{Peer, ReplicationChange, ReplicationStatus};
 use stator_kit::sigv4::AccessKey;
-use thiserror::Error;
 
 use crate::{
     crd::TableSpec,
@@ -28,36 +27,8 @@ use crate::{
     },
 };
 
-pub use signed::SignedClients;
-
-/// Why a call failed.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum ServiceError {
-    /// The service has refused the request, and would refuse it again.
-    #[error("{code}: {message}")]
-    Refused {
-        /// The error code, without its namespace.
-        code: String,
-        /// The service's explanation.
-        message: String,
-    },
-    /// There was no answer, or one that asks to try again. The change may have been made or not.
-    #[error("{0}")]
-    Unreachable(String),
-}
-
-impl ServiceError {
-    /// Whether the service has refused with this code.
-    pub fn is(&self, wanted: &str) -> bool {
-        matches!(self, Self::Refused { code, .. } if code == wanted)
-    }
-
-    /// Whether UpdateTable has refused a key because the table already uses it.
-    pub fn is_same_key(&self) -> bool {
-        matches!(self, Self::Refused { message, .. } if message.contains("already encrypted with given KMSMasterKeyId"))
-    }
-}
+pub use self::signed::SignedClients;
+pub use crate::plan::service_error::ServiceError;
 
 /// The tables at one endpoint.
 pub trait TableService: Send + Sync {

@@ -68,6 +68,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     check("libs/admission", "");
     check("libs/allocator", "");
     check("libs/audit", "kit");
+    check("libs/change-feed", "model");
     check("libs/client", "admin-api kit model");
     check("libs/console", "");
     check("libs/exchange", "kit model");
@@ -98,14 +99,19 @@ fn services_share_libraries_and_never_depend_on_each_other() {
         "admin-api audit client console consumer exchange gateway iam kit model parquet policy",
     );
     check("dax-proxy/codec", "kit model");
-    check("dax-proxy/cache", "dax-codec kit model");
-    check("dax-proxy/upstream", "access audit client dax-cache dax-codec front iam kit model");
+    check("dax-proxy/cache", "change-feed dax-codec kit model");
+    check(
+        "dax-proxy/upstream",
+        "access audit change-feed client dax-cache dax-codec front iam kit model",
+    );
     check("dax-proxy/cluster", "access dax-cache dax-codec dax-upstream front kit lease model");
     check(
         "dax-proxy",
-        "access admission allocator audit client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
+        "access admission allocator audit change-feed client dax-cache dax-cluster dax-codec dax-upstream front iam kit model policy",
     );
-    check("operator", "admin-api client kit lease model schedule yaml");
+    check("operator/resources", "kit yaml");
+    check("operator/plan", "admin-api kit model operator-resources schedule yaml");
+    check("operator", "admin-api client kit lease model operator-plan operator-resources yaml");
     check("tools/xtask", "");
     let node = root().join("storage-node");
     for manifest in files("Cargo.toml").iter().filter(|manifest| manifest.starts_with(&node)) {

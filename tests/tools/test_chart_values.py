@@ -44,3 +44,11 @@ def test_the_port_of_the_webhook_reaches_the_operator_and_its_policy() -> None:
 def test_a_port_that_the_webhook_cannot_have_is_refused() -> None:
     for port in (443, 9092, 65536):
         assert "port" in helm_template({"webhook": {"port": port}}).stderr
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_coherent"), [({}, True), ({"coherent": False}, False), ({"fillConsistency": "eventual"}, False)]
+)
+def test_a_new_default_cache_is_coherent_unless_a_value_rules_that_out(spec: dict, is_coherent: bool) -> None:
+    defaults = yaml.safe_load(objects({"daxCluster": {"spec": spec}})["ConfigMap"]["data"]["defaults.yaml"])
+    assert defaults["daxCluster"]["spec"].get("coherent", False) is is_coherent

@@ -37,7 +37,7 @@ UNSEEN = {
         "stator_trigger_paused",
         "stator_trigger_standby_workers",
     },
-    "dax-proxy": {"stator_dax_cluster_serves_hits"},
+    "dax-proxy": {"stator_dax_cluster_serves_hits", "stator_dax_coherence_paused_tables"},
     "libs/kit/src/tls": {
         f"{prefix}_certificate_{end}_timestamp_seconds"
         for prefix in ("stator", "stator_dax")

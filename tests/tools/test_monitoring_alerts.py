@@ -195,6 +195,8 @@ CASES = [
          {'stator_dax_throttled_total{instance="a-0"}': "500x20"}, NODE),
     gauge("StatorCacheServesNoHits", "Cache node a-0 sends all reads to the upstream",
           "stator_dax_cluster_serves_hits", NODE, 0, 1),
+    gauge("StatorCacheTablePaused", "Cache node a-0 serves no hits of some tables, cause denied",
+          "stator_dax_coherence_paused_tables", {**NODE, "cause": "denied"}, 1, 0),
     # The operator's pod is gone.
     Case("StatorOperatorDown", "No operator leads in namespace system",
          {f'up{{{OPERATOR},namespace="system"}}': "1 stale", f'leading{{{OPERATOR},namespace="system"}}': "1 stale"},

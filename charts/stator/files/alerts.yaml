@@ -474,6 +474,16 @@ groups:
           summary: "Cache node {{ $labels.instance }} sends all reads to the upstream"
           description: >-
             The node has no primary. Check the network between the cache nodes, and that they reach the Kubernetes API for their Lease.
+      - alert: StatorCacheTablePaused
+        expr: stator_dax_coherence_paused_tables > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cache node {{ $labels.instance }} serves no hits of some tables, cause {{ $labels.cause }}"
+          description: >-
+            A coherent cache does not know their changes, so their reads go to the upstream. The node's log names each table and the reason.
+            denied: the cache's key or role lacks an action. unreachable: the upstream does not answer. behind: a partition has no leader,
+            or a stream changes faster than the cache may read it.
 
   - name: stator-operator
     rules:

@@ -12,6 +12,10 @@
 {{- if kindIs "map" $cache.volume }}
 {{- $_ := set $cache.volume "size" ($cache.volume.size | default "1Gi") }}
 {{- end }}
+{{- /* A coherent cache needs strong fills. */}}
+{{- if eq (toString $cache.fillConsistency) "eventual" }}
+{{- $_ := set $cache "coherent" false }}
+{{- end }}
 # The operator's defaults, for everything that a manifest leaves open.
 apiVersion: v1
 kind: ConfigMap

@@ -1,7 +1,7 @@
 //! A database on Kubernetes, as kubectl shows it.
 //!
 //! The program runs kubectl and links no client of its own, so every kind of kubeconfig and login works.
-//! The names are those of `operator/src/names.rs`, which never change.
+//! The names are those of `operator/resources/src/names.rs`, which never change.
 
 mod forward;
 mod kubectl;

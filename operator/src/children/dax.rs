@@ -20,7 +20,7 @@ use crate::{
 
 pub use self::{
     lists::ListStore,
-    upstream::{DaxError, ResolvedUpstream, resolve, storage_cluster_name},
+    upstream::{DaxError, ResolvedUpstream, resolve},
 };
 
 /// The `app.kubernetes.io/component` of cache nodes.
@@ -37,6 +37,12 @@ pub fn tls_secret(cluster: &DaxCluster) -> String {
     let issued =
         if tls.issuer_ref.is_some() { names.cert_manager_secret() } else { names.tls_secret() };
     tls.secret_name.clone().unwrap_or(issued)
+}
+
+/// The service account of the cache nodes: the user's own, which has a role at the upstream, or the operator's.
+fn service_account(cluster: &DaxCluster) -> String {
+    let own = cluster.spec.upstream.as_ref().and_then(|it| it.service_account_name.clone());
+    own.unwrap_or_else(|| DaxNames::of(cluster).lease())
 }
 
 /// All objects of the cluster but its Secrets, in the order in which they are written.
@@ -162,8 +168,10 @@ impl<'a> Builder<'a> {
             "resourceNames": [name],
             "verbs": ["get", "update"],
         });
-        let subject =
-            json!({"kind": "ServiceAccount", "name": name, "namespace": self.names.namespace});
+        let subject = |name: &str| json!({"kind": "ServiceAccount", "name": name, "namespace": self.names.namespace});
+        // The operator's account stays in the binding, so that its pods keep the Lease during a rollout to the user's account.
+        let mut subjects = vec![subject(&name), subject(&service_account(self.cluster))];
+        subjects.dedup();
         let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": name});
         [
             // Without a spec: the nodes write who holds it.
@@ -174,7 +182,7 @@ impl<'a> Builder<'a> {
                 json!({"automountServiceAccountToken": false}),
             ),
             self.child(ROLE, name.clone(), json!({"rules": [rule]})),
-            self.child(ROLE_BINDING, name, json!({"roleRef": role, "subjects": [subject]})),
+            self.child(ROLE_BINDING, name, json!({"roleRef": role, "subjects": subjects})),
         ]
     }
 

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     crd::StorageCluster,
-    names::{DAX_PORT, STORAGE_CLUSTER_LABEL, StorageNames},
+    names::{DAX_PORT, ROLE_ANNOTATION, STORAGE_CLUSTER_LABEL, StorageNames},
     plan::{
         access::{Entity, Kind, pods::Request},
         tls,
@@ -22,8 +22,6 @@ use crate::{
 
 /// Names the StorageCluster: `NAME` in the same namespace, or `NAMESPACE/NAME` as its guest; `false` requests nothing.
 pub const IDENTITY_ANNOTATION: &str = "stator.dev/identity";
-/// The IAM name of a `Role`. Default: the role with the Tables' grants for the pod's service account.
-pub const ROLE_ANNOTATION: &str = "stator.dev/role";
 /// With `false`, containers get only the `STATOR_AWS_*` variables.
 pub const VARIABLES_ANNOTATION: &str = "stator.dev/aws-variables";
 
@@ -112,12 +110,8 @@ impl Identity {
             name(IDENTITY_ANNOTATION, &names.namespace, "a namespace")?;
         }
         let role = match annotation(pod, ROLE_ANNOTATION) {
-            Some(_) if is_guest => {
-                return Err(format!(
-                    "{ROLE_ANNOTATION}: a guest has only the grants of its Tables"
-                ));
-            }
             None if is_guest => Entity::of_guest(namespace, service_account(pod)),
+            Some(role) if is_guest && is_valid(role) => Entity::of_guest_role(namespace, role),
             Some(role) if is_valid(role) => Entity::new(Kind::Role, role),
             Some(role) => {
                 return Err(format!("{ROLE_ANNOTATION}: {role:?} is not the name of a Role"));
@@ -154,14 +148,7 @@ impl Identity {
 
     /// `None` if the pod has it already.
     pub(super) fn volume(&self, spec: &PodSpec) -> Option<Value> {
-        let volume = if self.is_guest {
-            let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-            let authority =
-                json!({"configMap": {"name": self.settings(), "optional": true, "items": items}});
-            projected_token(&self.names, &authority)
-        } else {
-            token_volume(&self.names)
-        };
+        let volume = token_volume(&self.names, self.is_guest);
         spec.volumes.iter().flatten().all(|volume| volume.name != VOLUME).then_some(volume)
     }
 
@@ -317,24 +304,28 @@ pub(crate) fn service_account(pod: &Pod) -> &str {
 }
 
 /// The token for a storage cluster, and its CA.
-pub(super) fn token_volume(names: &StorageNames) -> Value {
-    projected_token(names, &authority(names))
-}
-
-fn projected_token(names: &StorageNames, authority: &Value) -> Value {
+pub(super) fn token_volume(names: &StorageNames, is_guest: bool) -> Value {
+    let authority = authority(names, is_guest);
     let token = json!({"audience": names.audience(), "expirationSeconds": 3600, "path": "token"});
     json!({"name": VOLUME, "projected": {"sources": [{"serviceAccountToken": token}, authority]}})
 }
 
 /// As [`token_volume`], for a pod that has no identity.
-pub(super) fn authority_volume(names: &StorageNames) -> Value {
-    json!({"name": VOLUME, "projected": {"sources": [authority(names)]}})
+pub(super) fn authority_volume(names: &StorageNames, is_guest: bool) -> Value {
+    json!({"name": VOLUME, "projected": {"sources": [authority(names, is_guest)]}})
 }
 
-fn authority(names: &StorageNames) -> Value {
+fn authority(names: &StorageNames, is_guest: bool) -> Value {
     // The CA alone: the Secret also holds a private key.
     let items = json!([{"key": "ca.crt", "path": "ca.crt"}]);
-    json!({"secret": {"name": names.api_tls_secret(), "optional": true, "items": items}})
+    match is_guest {
+        true => {
+            json!({"configMap": {"name": names.guest_settings(), "optional": true, "items": items}})
+        }
+        false => {
+            json!({"secret": {"name": names.api_tls_secret(), "optional": true, "items": items}})
+        }
+    }
 }
 
 pub(super) fn mount() -> Value {

@@ -6,10 +6,14 @@ use serde_json::{Value, json};
 
 use crate::{defaults::PodDefaults, diff::quantity};
 
+/// Returns [`limited`] resources if the chart asks for default limits.
+pub(super) fn with_limits(resources: Value, least: &Value, defaults: &PodDefaults) -> Value {
+    if defaults.default_limits { limited(resources, least) } else { resources }
+}
+
 /// Returns `resources` with a limit for each resource that has none: twice its request, and at least that in `least`.
-pub(super) fn with_limits(mut resources: Value, least: &Value, defaults: &PodDefaults) -> Value {
-    let least = least.as_object().into_iter().flatten().filter(|_| defaults.default_limits);
-    for (name, least) in least {
+pub(super) fn limited(mut resources: Value, least: &Value) -> Value {
+    for (name, least) in least.as_object().into_iter().flatten() {
         let thousandths = |amount: &Value| match amount {
             Value::String(text) => quantity(text),
             number => quantity(&number.to_string()),

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stator_kit::{rng::RandomSource, sigv4::AccessKey, text};
 
-use super::{Child, MANAGED_BY};
-use crate::crd::access;
+use super::Child;
 use crate::names::{FIELD_MANAGER, STORAGE_CLUSTER_LABEL, StorageNames};
+use crate::{crd::access, names::MANAGED_BY};
 
 /// Member of a Secret with an access key's id, and the environment variable of the AWS SDKs.
 pub const ACCESS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";

@@ -299,10 +299,18 @@ fn resources(pod: &Pod, cache_bytes: i128) -> Result<Value, String> {
     Ok(json!(resources))
 }
 
-/// A warning for the habit from other injectors: `true` would name a DaxCluster.
+/// Returns a warning for one of two mistakes: the value `true`, which other injectors take but which here names a DaxCluster,
+/// or a sidecar that would get the root key.
 pub fn likely_mistake(pod: &Pod) -> Option<String> {
-    (annotation(pod, SIDECAR_ANNOTATION) == Some("true")).then(|| {
-        format!("{SIDECAR_ANNOTATION}: the value is the name of a DaxCluster, such as default; this pod waits for one named true")
+    let cache = annotation(pod, SIDECAR_ANNOTATION).filter(|name| *name != "false")?;
+    if cache == "true" {
+        return Some(format!(
+            "{SIDECAR_ANNOTATION}: the value is the name of a DaxCluster, such as default; this pod waits for one named true"
+        ));
+    }
+    let has_role = annotation(pod, IDENTITY_ANNOTATION).is_some_and(|name| name != "false");
+    (!has_role && annotation(pod, CREDENTIALS_ANNOTATION).is_none()).then(|| {
+        format!("{SIDECAR_ANNOTATION}: the sidecar gets the root key; add {IDENTITY_ANNOTATION} or {CREDENTIALS_ANNOTATION}")
     })
 }
 

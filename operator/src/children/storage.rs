@@ -7,9 +7,13 @@ use stator_admin_api::REPLICATION_PORT;
 
 use super::{
     CONFIG_MAP, Child, NETWORK_POLICY, POD_DISRUPTION_BUDGET, SERVICE, STATEFUL_SET,
-    TERMINATION_MESSAGES, affinity::with_given, backup_store, client_service_content,
-    container_security_context, extend, labels, limits::with_limits, owner, pause_before_stop,
-    pod_security_context, pod_template::PodTemplate, probes, security, with_requests,
+    TERMINATION_MESSAGES,
+    affinity::with_given,
+    backup_store, client_service_content, container_security_context, extend, labels,
+    limits::{limited, with_limits},
+    owner, pause_before_stop, pod_security_context,
+    pod_template::PodTemplate,
+    probes, security, with_requests,
 };
 use crate::{
     crd::{StorageCluster, storage_cluster::Rack},
@@ -20,12 +24,12 @@ use crate::{
     },
     plan::{
         budget::Budget,
-        fence, hibernation,
+        fence, hibernation, memory,
         spread::{self, Spread},
     },
 };
 
-pub use self::standing::{LiveSet, Standing, present};
+pub use self::standing::{Standing, present};
 
 /// The member of the ConfigMap with the list of all storage nodes, and the variable in which they read it.
 pub const PEERS: &str = "STATOR_PEERS";
@@ -35,6 +39,9 @@ pub const PLACEMENT: &str = "placement";
 
 /// The member of the ConfigMap with [`Standing::spread`], as JSON.
 pub const SPREAD: &str = "spread";
+
+/// The member of the ConfigMap that is present if [`Standing::limits_memory`] holds.
+pub const LIMITS_MEMORY: &str = "limitsMemory";
 
 /// A variable, because an older image would refuse the flag.
 pub const REPLICATION_LISTEN: &str = "STATOR_REPLICATION_LISTEN";
@@ -200,6 +207,9 @@ impl<'a> Builder<'a> {
         if let Some(spread) = self.standing.spread {
             extend(&mut data, json!({SPREAD: json!(spread).to_string()}));
         }
+        if self.standing.limits_memory {
+            extend(&mut data, json!({LIMITS_MEMORY: "true"}));
+        }
         let content = json!({"data": data});
         let (namespace, name) = (&self.names.namespace, self.names.storage());
         Child::new(CONFIG_MAP, namespace, name, None, &self.labels(), content)
@@ -338,7 +348,10 @@ impl<'a> Builder<'a> {
         // Two Regions then fit beside a control plane, on a machine with two processors.
         let cpu = if self.standing.spread == Some(Spread::OneKubeNode) { "100m" } else { "250m" };
         let requests = json!({"cpu": cpu, "memory": "512Mi"});
-        let resources = with_requests(&spec.resources, &requests);
+        let mut resources = with_requests(&spec.resources, &requests);
+        if self.standing.limits_memory {
+            resources = limited(resources, &json!({"memory": memory::default_limit(spec)}));
+        }
         let least = json!({"cpu": "2", "memory": "2Gi"});
         let resources = with_limits(resources, &least, &self.defaults.pods);
         extend(&mut container, json!({"resources": resources}));

@@ -20,7 +20,11 @@ use crate::{
         STATE_TABLE, StorageNames, WORKER_CLUSTER_LABEL, WORKER_CONTAINER, WORKER_OPS_PORT,
         WorkerNames,
     },
-    plan::{access::Entity, tls},
+    plan::{
+        access::Entity,
+        tls,
+        worker::{Delivery, SecretUse},
+    },
 };
 
 const KEY_VOLUME: &str = "remote-key";
@@ -56,28 +60,6 @@ pub enum Duty {
     Consumer,
     /// Answers requests behind a Service, without an identity of its own.
     Gateway,
-}
-
-/// A Secret that the workers get.
-#[derive(Clone, Debug)]
-pub struct SecretUse {
-    /// The path of the field that names it.
-    pub field: String,
-    /// The name of the Secret, in the workers' namespace.
-    pub name: String,
-    /// The members that it must have.
-    pub members: &'static [&'static str],
-    /// How the pods get its content.
-    pub delivery: Delivery,
-}
-
-/// How a pod gets the content of a Secret.
-#[derive(Clone, Debug)]
-pub enum Delivery {
-    /// A volume of this name, at [`secret_folder`].
-    Volume(String),
-    /// An access key, as files and in variables that have this prefix in place of `AWS_`.
-    Key(&'static str),
 }
 
 /// All objects, in the order in which they are written. The Deployment is the last.
@@ -158,20 +140,24 @@ fn pod(
 ) -> Value {
     let mut args: Vec<String> = workload.args.iter().map(|text| literal(text)).collect();
     let storage = StorageNames::of(cluster);
+    let is_guest = names.namespace != storage.namespace;
     let (flag, volume) = match workload.duty {
         Duty::Consumer => {
-            (format!("--state-table={STATE_TABLE}"), identity::token_volume(&storage))
+            (format!("--state-table={STATE_TABLE}"), identity::token_volume(&storage, is_guest))
         }
         Duty::Gateway => (
             format!("--listen={}", defaults.pods.listen(gateway::PORT)),
-            identity::authority_volume(&storage),
+            identity::authority_volume(&storage, is_guest),
         ),
     };
     args.push(flag);
     args.push(format!("--ops-listen={}", defaults.pods.listen(WORKER_OPS_PORT)));
     let role = [
         ("AWS_ENDPOINT_URL_STS", tls::endpoint(cluster)),
-        ("AWS_ROLE_ARN", Entity::of_worker(names).arn(&cluster.spec.account_id)),
+        (
+            "AWS_ROLE_ARN",
+            Entity::of_worker(&storage.namespace, names).arn(&cluster.spec.account_id),
+        ),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", format!("{}/token", identity::FOLDER)),
     ];
     let variables =

@@ -1,13 +1,18 @@
 //! Reconciles `Role`, `Policy`, `AccessKey` the grants of `Table` and the roles of workers, one namespace at a time.
 
+mod calls;
 pub(super) mod discovery;
 pub(super) mod grants;
 mod guests;
 mod keys;
+pub(super) mod memory;
 pub mod pods;
 mod schedule;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Resource as _, ResourceExt as _, api::ObjectMeta};
@@ -22,8 +27,7 @@ use crate::{
     plan::{
         EventDraft, Health,
         access::{
-            Entities, Entity, Kind, Settings,
-            changes::{changes, lock, withdrawal},
+            Entities, Entity, Kind,
             wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
         },
         dependent::waiting_for,
@@ -32,13 +36,11 @@ use crate::{
     service::{IamService, ServiceError, iam},
 };
 
-use self::discovery::Issuer;
 pub(super) use self::schedule::start;
-
-/// Enough to revoke, create a policy, create a role, attach the one to the other, clean up, unlock the role, and see the result.
-const ROUNDS_MAX: usize = 7;
-/// As long as a session.
-const IDLE_ROLE_LIFETIME: Duration = Duration::from_secs(3600);
+use self::{
+    discovery::Issuer,
+    memory::{Clusters, Known},
+};
 
 /// What a whole reconcile has read in a namespace whose access equals its manifests.
 #[derive(Default)]
@@ -48,7 +50,28 @@ pub(super) struct Seen {
     issuer: Option<Issuer>,
 }
 
-/// As [`reconcile_access`]. In a settled namespace it only checks that IAM and the issuer are unchanged.
+impl Seen {
+    async fn is_current(&self, context: &Context) -> bool {
+        let mut is_current =
+            self.issuer.is_none() || discovery::issuer(context).await.ok() == self.issuer;
+        for (iam, account, entities) in &self.clusters {
+            is_current &=
+                iam::entities(iam.as_ref(), account).await.is_ok_and(|it| it == *entities);
+        }
+        is_current
+    }
+}
+
+/// Notes that a manifest of `namespace`, or of one of its guests, was edited or deleted.
+///
+/// The edit may be a revocation, so a running reconcile ends early, and the next one reads the manifests again.
+pub fn note_edit(namespace: &str, context: &Context) {
+    context.rests.access.wake(Some(namespace));
+    context.access_memory.note_edit(namespace);
+}
+
+/// As [`reconcile_access`], but starts from the entities that the last reconcile has left. In a settled namespace it only checks that
+/// IAM and the issuer are unchanged.
 ///
 /// # Errors
 ///
@@ -57,18 +80,18 @@ pub async fn reconcile_watched_access(
     namespace: &str,
     context: &Context,
 ) -> Result<bool, ReconcileError> {
+    let memory = &context.access_memory;
     if let Some(seen) = context.rests.access.seen(&whole(namespace), context) {
-        let mut is_unchanged =
-            seen.issuer.is_none() || discovery::issuer(context).await.ok() == seen.issuer;
-        for (iam, account, entities) in &seen.clusters {
-            is_unchanged &=
-                iam::entities(iam.as_ref(), account).await.is_ok_and(|it| it == *entities);
-        }
-        if is_unchanged {
-            return Ok(true);
+        match memory.unless_edited(namespace, seen.is_current(context)).await {
+            Some(true) => {
+                memory.confirm(namespace, context.now());
+                return Ok(true);
+            }
+            Some(false) => memory.forget(namespace),
+            None => (),
         }
     }
-    Box::pin(reconcile_access(namespace, context)).await
+    Box::pin(reconcile(namespace, context)).await
 }
 
 /// Stands for all objects of a namespace.
@@ -76,7 +99,7 @@ fn whole(namespace: &str) -> ObjectMeta {
     ObjectMeta { namespace: Some(namespace.to_owned()), ..ObjectMeta::default() }
 }
 
-/// Returns whether the namespace must be checked again without a change of its objects.
+/// Reads all objects and entities. Returns whether the namespace must be checked again without a change of its objects.
 ///
 /// # Errors
 ///
@@ -86,7 +109,13 @@ fn whole(namespace: &str) -> ObjectMeta {
 ///
 /// May be dropped at any await: the next call reads again.
 pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool, ReconcileError> {
-    context.rests.access.begin(&whole(namespace));
+    context.access_memory.forget(namespace);
+    Box::pin(reconcile(namespace, context)).await
+}
+
+async fn reconcile(namespace: &str, context: &Context) -> Result<bool, ReconcileError> {
+    let reading = context.rests.access.begin(&whole(namespace), context);
+    let (mut before, mut after) = (context.access_memory.take(namespace), Clusters::default());
     let clusters: Vec<StorageCluster> = context.kubernetes.list(namespace, None).await?;
     let mut is_used = Vec::new();
     for cluster in &clusters {
@@ -97,7 +126,9 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
     let mut all =
         discovery::objects(namespace, is_used.contains(&true), context).await?.by_cluster();
     // The reconcile of the host's namespace plans the grants of its guests.
-    all.retain(|reference, _| StorageNames::of_host(reference).is_none());
+    let elsewhere =
+        Vec::from_iter(all.extract_if(.., |name, _| StorageNames::of_host(name).is_some()));
+    let is_guest = elsewhere.iter().any(|(_, it)| !it.roles.is_empty() || !it.keys.is_empty());
     let mut unreached = BTreeMap::new();
     for cluster in &clusters {
         let objects = all.entry(cluster.name_any()).or_default();
@@ -110,12 +141,16 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
     });
     let used: Vec<String> = used.map(|(cluster, _)| cluster.name_any()).collect();
     all.retain(|name, objects| !objects.is_empty() || used.contains(name));
-    let (mut reports, mut result) = (grants::Reports::default(), Ok(!all.is_empty()));
-    let mut seen = Some(Seen::default()).filter(|_| !all.is_empty());
+    // No watch reports that another namespace has admitted this one, so a guest is checked at every resync.
+    let (mut reports, mut result) = (grants::Reports::default(), Ok(is_guest || !all.is_empty()));
+    let mut seen = Some(Seen::default()).filter(|_| !is_guest && !all.is_empty());
     for (name, objects) in &all {
         let cluster = clusters.iter().find(|cluster| cluster.name_any() == *name);
         let mut outcome = match cluster {
-            Some(cluster) => Box::pin(converge(cluster, objects, context)).await,
+            Some(cluster) => {
+                let known = before.take(cluster);
+                Box::pin(converge(cluster, objects, known, &mut after, context)).await
+            }
             None => Err(problem(
                 Reason::StorageClusterNotFound,
                 format!("there is no StorageCluster {name} in this namespace"),
@@ -135,8 +170,16 @@ pub async fn reconcile_access(namespace: &str, context: &Context) -> Result<bool
             Seen { issuer: outcome.issuer.or(seen.issuer), ..seen }
         });
     }
+    context.access_memory.keep(namespace, after);
+    for (reference, objects) in &elsewhere {
+        let reported =
+            guests::report_strangers(namespace, reference, objects, &mut reports, context);
+        result = Box::pin(reported).await.and(result);
+    }
     grants::publish(namespace, reports, context);
-    context.rests.access.end(&whole(namespace), seen.filter(|_| result.is_ok()), context);
+    if let Some(seen) = seen.filter(|_| result.is_ok()) {
+        reading.keep(&whole(namespace), seen);
+    }
     result
 }
 
@@ -151,6 +194,8 @@ struct Outcome {
     unfinished: BTreeMap<Entity, Health>,
     /// The key in the Secret of each user.
     published: BTreeMap<Entity, String>,
+    /// The users whose keys were not checked, because an edit was waiting.
+    postponed: BTreeSet<Entity>,
     /// Why the pods of a guest lack the cluster's settings, by its namespace.
     unreached: BTreeMap<String, Health>,
     /// The IAM that has `live`.
@@ -165,10 +210,12 @@ impl Outcome {
     }
 }
 
-/// The caller reports an error in the status of every object of the cluster.
+/// Adds the cluster's entities to `after`. The caller reports an error in the status of every object of the cluster.
 async fn converge(
     cluster: &StorageCluster,
     objects: &Objects,
+    known: Option<Known>,
+    after: &mut Clusters,
     context: &Context,
 ) -> Result<Outcome, Health> {
     let waiting = |state: &str| Health::Progressing {
@@ -183,7 +230,8 @@ async fn converge(
     }
     let database = Database::connect(cluster, context).await.map_err(apply_failed)?;
     let iam = database.ok_or_else(|| waiting("without the operator's key"))?.iam(context);
-    let live = iam::entities(iam.as_ref(), &cluster.spec.account_id).await.map_err(|error| {
+    let known = entities(cluster, known, iam.as_ref(), context).await;
+    let Known { live, read_at, .. } = known.map_err(|error| {
         let mut health = call_failed(&error);
         if matches!(error, ServiceError::Refused { .. }) {
             health.append("; access control needs current storage nodes and format level 3");
@@ -199,16 +247,24 @@ async fn converge(
     if live.is_empty() {
         settings.clone()?;
     }
-    let mut outcome = apply(cluster, objects, live, iam.as_ref(), context)
+    let mut outcome = calls::apply(cluster, objects, live, iam.as_ref(), context)
         .await
         .map_err(|error| call_failed(&error))?;
     for key in &objects.keys {
         let user = user_entity(key);
+        // The edit may be a revocation, and a guest may have many keys.
+        if context.access_memory.is_edited(&StorageNames::of(cluster).namespace) {
+            outcome.postponed.insert(user);
+            continue;
+        }
         let Some(live) = outcome.live.get(&user).filter(|live| live.owner == key.uid()) else {
             continue;
         };
         let result = keys::converge(key, &live.keys, iam.as_ref(), context).await;
         let (id, health) = result.unwrap_or_else(|health| (None, health));
+        let refreshed =
+            iam::refresh(iam.as_ref(), &user, &cluster.spec.account_id, &mut outcome.live);
+        refreshed.await.map_err(|error| call_failed(&error))?;
         outcome.published.extend(id.map(|id| (user.clone(), id)));
         outcome.unfinished.entry(user).or_insert(health);
     }
@@ -217,7 +273,7 @@ async fn converge(
             let note = format!("the OIDC provider {}: {}", entity.name, health.words().1);
             let event = EventDraft::warning("ProviderRefused", note);
             context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
-        } else if !outcome.wanted.entities.contains_key(entity) {
+        } else if !outcome.wanted.entities.contains_key(entity) && health.is_degraded() {
             let note = format!(
                 "{} {} has no object: {}",
                 entity.kind.word(),
@@ -230,119 +286,29 @@ async fn converge(
                 .await;
         }
     }
+    after.insert(cluster, Known { live: outcome.live.clone(), read_at, is_edited: false });
     settings.map(|()| Outcome { iam: Some(iam), ..outcome })
 }
 
-/// Plans and calls until nothing is left but what IAM refuses.
-async fn apply(
+/// Returns the entities to plan from. It reads all of them once in a resync period, unless an edit is waiting.
+async fn entities(
     cluster: &StorageCluster,
-    objects: &Objects,
-    live: Entities,
+    known: Option<Known>,
     iam: &dyn IamService,
     context: &Context,
-) -> Result<Outcome, ServiceError> {
-    let account = &cluster.spec.account_id;
-    let issuer = discovery::issuer(context).await;
-    let name = issuer.as_ref().map(|issuer| issuer.name.as_str()).map_err(String::as_str);
-    let mut outcome = Outcome { live, ..Outcome::default() };
-    for _ in 0..ROUNDS_MAX {
-        outcome.wanted = Wanted::new(cluster, objects, name, &outcome.live);
-        keep_idle_roles(&mut outcome, cluster, context);
-        outcome.unfinished.clear();
-        if !round(&mut outcome, cluster, iam).await? {
-            break;
-        }
-        outcome.live = iam::entities(iam, account).await?;
-    }
-    outcome.issuer = issuer.ok();
-    let own = outcome.issuer.iter().map(|it| (Entity::new(Kind::Provider, &it.name), &it.keys));
-    let own = own.filter(|(it, _)| outcome.live.get(it).is_some_and(|live| live.owner.is_some()));
-    let given = outcome.wanted.key_sets.iter().map(|(provider, keys)| (provider.clone(), keys));
-    for (provider, keys) in Vec::from_iter(own.chain(given)) {
-        if let Err(error) =
-            iam.call(&provider.call_by_arn("Put*Keys", account).with("Keys", keys)).await
-        {
-            outcome.unfinished.insert(provider, call_failed(&error));
-        }
-    }
-    Ok(outcome)
-}
-
-/// Makes the calls of one plan. Returns whether IAM has changed.
-async fn round(
-    outcome: &mut Outcome,
-    cluster: &StorageCluster,
-    iam: &dyn IamService,
-) -> Result<bool, ServiceError> {
-    let (mut has_changed, mut has_new_policy, mut refused) = (false, false, None);
-    let account = &cluster.spec.account_id;
-    for (entity, call) in changes(&outcome.wanted, &outcome.live, account) {
-        // The new policy may be the missing one, and a needless lock would interrupt applications.
-        if has_new_policy && entity.kind != Kind::Policy {
-            break;
-        }
-        if refused.as_ref() == Some(&entity) {
-            continue;
-        }
-        match iam.call(&call).await {
-            Ok(_) => {
-                tracing::info!(
-                    namespace = cluster.namespace(),
-                    action = call.action,
-                    name = entity.name,
-                    "IAM changed"
-                );
-                has_changed = true;
-                has_new_policy |= call.action == "CreatePolicy";
-                let message = format!("{} is being changed", entity.name);
-                outcome.unfinished.entry(entity).or_insert(Health::Progressing {
-                    available: true,
-                    reason: Reason::Updating,
-                    message,
-                });
-            }
-            Err(error @ ServiceError::Refused { .. }) => {
-                let mut health = call_failed(&error);
-                if let Some(call) = withdrawal(&outcome.wanted, &entity, &call, account) {
-                    has_changed |= iam.call(&call).await.is_ok();
-                } else if call.action == "CreatePolicyVersion" {
-                    health.append("; the previous document still applies");
-                } else if outcome.wanted.entities.contains_key(&entity)
-                    && let Some(lock) =
-                        outcome.live.get(&entity).and_then(|live| lock(&entity, live))
-                {
-                    refused = Some(entity.clone());
-                    match iam.call(&lock).await {
-                        Ok(_) => has_changed = true,
-                        Err(error) => {
-                            health.append(&format!(
-                                "; the previous permissions still apply: {error}"
-                            ));
-                            outcome.wanted.blocked.insert(entity.clone(), health.clone());
-                        }
-                    }
-                }
-                outcome.unfinished.insert(entity, health);
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(has_changed)
-}
-
-/// A service account that loses its last grant keeps an empty role for a while. A new role would not honour the sessions of running pods,
-/// so deleting and applying a Table would lock them out until their SDK renews its credentials.
-fn keep_idle_roles(outcome: &mut Outcome, cluster: &StorageCluster, context: &Context) {
-    for (entity, live) in outcome.live.iter().filter(|(entity, _)| entity.is_of_service_account()) {
-        let key = format!("{}/{}", StorageNames::of(cluster).audience(), entity.name);
-        if outcome.wanted.entities.contains_key(entity)
-            || context.missed_for(&key) >= IDLE_ROLE_LIFETIME
-        {
-            context.found(&key);
-        } else {
-            let empty =
-                Settings { session_seconds: live.session_seconds.clone(), ..Settings::default() };
-            outcome.wanted.entities.insert(entity.clone(), empty);
+) -> Result<Known, ServiceError> {
+    let now = context.now();
+    let read = async {
+        let live = iam::entities(iam, &cluster.spec.account_id).await?;
+        Ok(Known { live, read_at: now, is_edited: false })
+    };
+    let age = |known: &Known| now.duration_since(known.read_at).unsigned_abs();
+    match known {
+        None => read.await,
+        Some(known) if known.is_edited || age(&known) < context.resync => Ok(known),
+        Some(known) => {
+            let namespace = cluster.namespace().unwrap_or_default();
+            context.access_memory.unless_edited(&namespace, read).await.unwrap_or(Ok(known))
         }
     }
 }
@@ -388,23 +354,36 @@ async fn report_all(
             "cannot check for access to revoke"
         );
     }
-    for key in &objects.keys {
-        report(key, status(&key.status, user_entity(key)), &health(&key.metadata), context).await?;
-    }
-    for role in &objects.roles {
-        report(role, status(&role.status, role_entity(role)), &health(&role.metadata), context)
-            .await?;
-    }
+    let host = cluster.and_then(|cluster| cluster.metadata.namespace.as_deref());
+    let is_own = |object: &ObjectMeta| host.is_none() || object.namespace.as_deref() == host;
+    // An error with one object holds up no other.
+    let mut result = Ok(());
     for policy in &objects.policies {
-        report(
-            policy,
-            status(&policy.status, policy_entity(policy)),
-            &health(&policy.metadata),
-            context,
-        )
-        .await?;
+        let status = status(&policy.status, policy_entity(policy));
+        result = result.and(report(policy, status, &health(&policy.metadata), context).await);
     }
-    Ok(())
+    // Guests come last, and an edit ends their turn: it may be a revocation, and the next reconcile reports about the rest.
+    for is_hosts_turn in [true, false] {
+        let is_due = |object: &ObjectMeta| {
+            let is_edited = || host.is_some_and(|host| context.access_memory.is_edited(host));
+            is_own(object) == is_hosts_turn && (is_hosts_turn || !is_edited())
+        };
+        for key in &objects.keys {
+            let user = user_entity(key);
+            let is_postponed = outcome.as_ref().is_ok_and(|it| it.postponed.contains(&user));
+            if is_due(&key.metadata) && !is_postponed {
+                let status = status(&key.status, user);
+                result = result.and(report(key, status, &health(&key.metadata), context).await);
+            }
+        }
+        for role in &objects.roles {
+            if is_due(&role.metadata) {
+                let status = status(&role.status, role_entity(role));
+                result = result.and(report(role, status, &health(&role.metadata), context).await);
+            }
+        }
+    }
+    result
 }
 
 fn problem(reason: Reason, message: String) -> Health {

@@ -9,13 +9,12 @@ use crate::{
     names::StorageNames,
     observe,
     plan::{
-        EventDraft, Health,
+        EventDraft,
         absence::VolumeView,
         autoscaling::{self, RoomObservation, RoomStep},
         hibernation,
         replacement::volume_claim,
-        storage_cluster::{SOON, StorageObservation, StoragePlan},
-        table::LATER,
+        storage_cluster::{Outcome, StorageObservation},
     },
     size::Size,
 };
@@ -39,25 +38,26 @@ pub(super) async fn grown(
     Ok(StorageCluster { spec, ..cluster.clone() })
 }
 
-/// Takes the next step if a disk fills. `cluster` has the settings that its pods are to have.
-pub(super) async fn make_space(
-    cluster: &StorageCluster,
+/// Takes the next step if a disk fills. `cluster` has the settings that its pods are to have. `is_settled` says that nothing else is
+/// under way.
+pub(super) async fn make_space<'a>(
+    cluster: &'a StorageCluster,
     standing: &Standing,
-    observed: &StorageObservation,
-    plan: &mut StoragePlan,
+    observed: &'a StorageObservation,
+    is_settled: bool,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'a>, ReconcileError> {
     let (spec, names) = (&cluster.spec, StorageNames::of(cluster));
     let view = observed.cluster.as_ref().ok().filter(|_| !hibernation::is_asked(cluster));
     let Some((view, filling)) = view.zip(view.and_then(|view| autoscaling::filling(spec, view)))
     else {
-        return Ok(());
+        return Ok(Outcome::AsPlanned);
     };
     let kubernetes = &context.kubernetes;
     let mut step = filling.step(&RoomObservation {
         spec,
         cluster: view,
-        is_settled: plan.health == Health::Synced && plan.resize.is_none(),
+        is_settled,
         volumes: &volumes(&standing.size, &names, context).await?,
         classes: &observe::storage_classes(kubernetes).await?,
         now: observed.now,
@@ -83,11 +83,8 @@ pub(super) async fn make_space(
     if let Some(done) = done {
         let event = EventDraft::normal("MakingRoom", format!("{}: {done}", filling.words(spec)));
         kubernetes.publish(&cluster.object_ref(&()), &event).await;
-        plan.again = Some(SOON);
     }
-    plan.health = filling.health(spec, &step, plan.health.clone());
-    plan.again.get_or_insert(LATER);
-    Ok(())
+    Ok(Outcome::Filling(filling, spec, step))
 }
 
 /// The claims of these nodes. Others with the same labels are none of our business.

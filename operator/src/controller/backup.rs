@@ -15,13 +15,11 @@ use crate::{
     plan::{
         Health,
         backup::{
-            BackupObservation, BackupPlan, BackupState, BackupStep, CopyState, FINALIZER, Home,
-            accepted, answered_since, awaits_report, described, home, older_sibling, plan,
-            scratch_table, storage_cluster, table_name,
+            BackupObservation, BackupState, BackupStep, CopyState, FINALIZER, Home, Outcome,
+            answered_since, awaits_report, conclude, home, older_sibling, plan, scratch_table,
+            storage_cluster, table_name,
         },
         guests::{foreign_name, guest},
-        refusal::{self, Needs},
-        table::{LATER, SOON},
         table_changes::TableChange,
     },
     service::ServiceError,
@@ -57,7 +55,7 @@ pub async fn reconcile_backup(seen: &Backup, context: &Context) -> Result<Action
 
 async fn converge(backup: Backup, context: &Context) -> Result<Action, ReconcileError> {
     let (observed, database) = observe(backup, context).await?;
-    let mut plan = plan(&observed);
+    let plan = plan(&observed);
     let before = &observed.backup;
     let noted = match plan.step {
         BackupStep::Create | BackupStep::Restore { .. } => {
@@ -70,60 +68,52 @@ async fn converge(backup: Backup, context: &Context) -> Result<Action, Reconcile
     };
     let backup = noted.as_ref().unwrap_or(before);
     let kubernetes = &context.kubernetes;
-    let step = plan.step.clone();
-    match &step {
-        BackupStep::AddFinalizer => kubernetes.add_finalizer(backup, FINALIZER).await?,
-        BackupStep::DropFinalizer => kubernetes.remove_finalizer(backup, FINALIZER).await?,
-        BackupStep::Report | BackupStep::RemoveFinalizer => (),
-        step => {
-            let asked = match &database {
-                Some(database) => ask(step, &observed, database).await,
-                None => Err(ServiceError::Unreachable("no storage node is available".to_owned())),
-            };
-            match asked {
-                Ok(Some(answer)) => plan = answer,
-                Ok(None) if matches!(step, BackupStep::Restore { .. }) => {
-                    plan.status = accepted(plan.status);
-                }
-                Ok(None) => (),
-                Err(error) => {
-                    let cluster = database.as_ref().map(|database| &*database.cluster);
-                    let now = context.now();
-                    let health = refusal::health(&plan.health, &error, Needs::Store, cluster, now);
-                    if matches!(error, ServiceError::Refused { .. }) {
-                        context.pause(Backup::KIND, &backup.metadata, refusal::pause(&health));
-                    }
-                    refuse(&mut plan, &error, health);
-                }
-            }
+    let outcome = match (&plan.step, &database) {
+        (BackupStep::AddFinalizer, _) => {
+            kubernetes.add_finalizer(backup, FINALIZER).await?;
+            Outcome::Done
         }
+        (BackupStep::DropFinalizer, _) => {
+            kubernetes.remove_finalizer(backup, FINALIZER).await?;
+            Outcome::Done
+        }
+        (BackupStep::Report | BackupStep::RemoveFinalizer, _) => Outcome::Done,
+        (step, Some(database)) => {
+            ask(step, &observed, database).await.unwrap_or_else(Outcome::Failed)
+        }
+        (_, None) => {
+            Outcome::Failed(ServiceError::Unreachable("no storage node is available".to_owned()))
+        }
+    };
+    let is_refused = matches!(outcome, Outcome::Failed(ServiceError::Refused { .. }));
+    let cluster = database.as_ref().map(|database| &*database.cluster);
+    let found = conclude(&observed, &plan, outcome, cluster, context.now());
+    if let Some(pause) = found.again.filter(|_| is_refused) {
+        context.pause(Backup::KIND, &backup.metadata, pause);
     }
-    for event in &plan.events {
+    for event in &found.events {
         kubernetes.publish(&backup.object_ref(&()), event).await;
     }
     if plan.step == BackupStep::RemoveFinalizer {
         kubernetes.remove_finalizer(backup, FINALIZER).await?;
         return Ok(Action::await_change());
     }
-    report(backup, plan.status, &plan.health, context).await?;
-    Ok(context.again(plan.again))
+    report(backup, found.status, &found.health, context).await?;
+    Ok(context.again(found.again))
 }
 
-/// Takes a step in the database. The answer to CreateBackup makes another plan.
+/// Takes a step in the database.
 async fn ask(
     step: &BackupStep,
     observed: &BackupObservation,
     database: &Database,
-) -> Result<Option<BackupPlan>, ServiceError> {
+) -> Result<Outcome, ServiceError> {
     let Database { tables, backups, .. } = database;
     match step {
         BackupStep::Create => {
             let spec = &observed.backup.spec;
             let created = backups.create_backup(table_name(&observed.backup), &spec.backup_name);
-            let mut answer = described(observed, &created.await?);
-            // Whatever comes next, its note has to be written first.
-            answer.step = BackupStep::Report;
-            return Ok(Some(BackupPlan { again: Some(SOON), ..answer }));
+            return Ok(Outcome::Created(Box::new(created.await?)));
         }
         BackupStep::Delete { arn } => backups.delete_backup(arn).await?,
         BackupStep::Restore { arn, table } => drop(backups.restore_backup(arn, table, None).await?),
@@ -137,22 +127,7 @@ async fn ask(
         | BackupStep::DropFinalizer
         | BackupStep::RemoveFinalizer => (),
     }
-    Ok(None)
-}
-
-/// The plan after the database has refused a step, or has not answered.
-fn refuse(plan: &mut BackupPlan, error: &ServiceError, health: Health) {
-    plan.events.clear();
-    plan.health = health;
-    let is_refused = matches!(error, ServiceError::Refused { .. });
-    plan.again = Some(if is_refused { refusal::pause(&plan.health) } else { LATER });
-    if let Some(stator) = plan.status.stator.as_mut()
-        && is_refused
-        && plan.step == BackupStep::Create
-    {
-        // Nothing was made, so nobody has to look for it.
-        stator.requested_at = None;
-    }
+    Ok(Outcome::Done)
 }
 
 async fn observe(
@@ -289,34 +264,4 @@ async fn look_at_check(
         }
     }
     Ok(Ok(()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_refused_request_is_not_looked_for() {
-        let status = || {
-            let mut status = BackupStatus::default();
-            let stator = status.stator.get_or_insert_default();
-            stator.requested_at = Some("2026-01-01T00:00:00Z".to_owned());
-            status
-        };
-        let after = |error: &ServiceError| {
-            let mut plan = BackupPlan {
-                step: BackupStep::Create,
-                health: Health::Synced,
-                status: status(),
-                events: Vec::new(),
-                again: None,
-            };
-            refuse(&mut plan, error, Health::Synced);
-            plan.status
-        };
-        let code = "TableNotFoundException".to_owned();
-        let no = ServiceError::Refused { code, message: "no such table".to_owned() };
-        assert_eq!(after(&no).stator.unwrap().requested_at, None);
-        assert_eq!(after(&ServiceError::Unreachable("timeout".to_owned())), status());
-    }
 }

@@ -13,8 +13,12 @@ use parking_lot::Mutex;
 use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
 use super::{
-    access::grants::Reports, lanes::Lanes, lineage::Records, report::Reported as _, rest::Rests,
-    surroundings, upgrades::Upgrades,
+    access::{grants::Reports, memory::Memory},
+    lanes::Lanes,
+    lineage::Records,
+    report::Reported as _,
+    rest::Rests,
+    upgrades::Upgrades,
 };
 use crate::{
     apply::Kubernetes,
@@ -48,8 +52,8 @@ pub struct Context {
     pub resync: Duration,
     /// By namespace, while it has objects that grant access.
     pub(super) access: Mutex<BTreeMap<String, Reports>>,
-    /// What Tables have last read about their storage clusters.
-    pub(super) surroundings: surroundings::Cache,
+    /// The IAM entities that the last reconcile of each namespace has left.
+    pub(super) access_memory: Memory,
     /// What the last whole reconcile of each cluster, and of access, has read.
     pub(super) rests: Rests,
     /// What the backup stores were last told about their clusters.
@@ -89,7 +93,7 @@ impl Context {
             metrics,
             resync,
             access: Mutex::default(),
-            surroundings: surroundings::Cache::default(),
+            access_memory: Memory::default(),
             rests: Rests::default(),
             records: Records::default(),
             guests: Lanes::new(1),

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::{
     Context, ReconcileError, is_paused, live_cluster, readable,
     report::{Reported as _, report, report_failure, report_pause, report_typos},
+    rest::Reading,
     secrets, tls,
 };
 use crate::{
@@ -92,7 +93,7 @@ pub async fn reconcile_dax_cluster(
     seen: &DaxCluster,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
-    context.rests.caches.begin(&seen.metadata);
+    let reading = context.rests.caches.begin(&seen.metadata, context);
     let Some(cluster) = live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
@@ -101,16 +102,20 @@ pub async fn reconcile_dax_cluster(
         return Ok(context.again(None));
     }
     report_typos(&cluster, &json!(cluster.spec), context).await;
-    let result = converge(&cluster, context).await;
+    let result = converge(&cluster, reading, context).await;
     if let Err(error) = &result {
         report_failure(&cluster, last_status(&cluster), error, context).await;
     }
     result
 }
 
-async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, ReconcileError> {
+async fn converge(
+    cluster: &DaxCluster,
+    reading: Reading<'_, Seen>,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
     let names = DaxNames::of(cluster);
-    let storage = match dax::storage_cluster_name(cluster) {
+    let storage = match cluster.storage_cluster_name() {
         Some(name) => {
             let clusters = context.kubernetes.namespaced::<StorageCluster>(&names.namespace);
             clusters.get_opt(&name).await?
@@ -137,9 +142,8 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
         None => {
             let silent = silent_pods(&pods, context).await;
             let now = context.now();
-            let mut plan = plan(cluster, &set, &lease, image, domain, trouble.as_deref(), now);
-            judge_reach(&mut plan, &silent, storage.as_ref());
-            plan
+            let plan = plan(cluster, &set, &lease, image, domain, trouble.as_deref(), now);
+            judge_reach(plan, &silent, storage.as_ref())
         }
     };
     context.upgrades.note(DaxCluster::KIND, &cluster.metadata, &plan.health, context.now());
@@ -148,12 +152,9 @@ async fn converge(cluster: &DaxCluster, context: &Context) -> Result<Action, Rec
         context.kubernetes.publish(&cluster.object_ref(&()), &event).await;
     }
     let are_reached = Box::pin(reach_guests(cluster, storage.as_ref(), context)).await?;
-    let seen = (plan.health == Health::Synced && are_reached).then(|| Seen {
-        pods,
-        primary: holder(lease),
-        again: plan.again,
-    });
-    context.rests.caches.end(&cluster.metadata, seen, context);
+    if plan.health == Health::Synced && are_reached {
+        reading.keep(&cluster.metadata, Seen { pods, primary: holder(lease), again: plan.again });
+    }
     Ok(context.again(plan.again))
 }
 

@@ -11,17 +11,17 @@ use crate::{
         EventDraft,
         fence::{FenceAction, FenceStep},
         rollout::RolloutStep,
-        storage_cluster::{StorageObservation, StoragePlan},
+        storage_cluster::{Outcome, StorageObservation, StoragePlan},
     },
 };
 
 /// Writes the disruption budget, and then takes the planned step of a fence or of a rolling update.
 pub(super) async fn disrupt(
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
+    plan: &StoragePlan,
     keys: &Keys,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'static>, ReconcileError> {
     let (cluster, kubernetes) = (&observed.object, &context.kubernetes);
     let namespace = StorageNames::of(cluster).namespace;
     let budget = storage::disruption_budget(cluster, &context.defaults, &plan.budget);
@@ -34,7 +34,11 @@ pub(super) async fn disrupt(
         RolloutStep::DrainLeaders { pod } => {
             match admin(cluster, pod, keys, context).drain_leaders(pod).await {
                 Ok(moved) => tracing::info!(pod, moved, "leaders moved away"),
-                Err(error) => plan.health.append(&format!(", but the handover failed: {error}")),
+                Err(error) => {
+                    return Ok(Outcome::RolloutObstacle(format!(
+                        ", but the handover failed: {error}"
+                    )));
+                }
             }
             None
         }
@@ -49,8 +53,10 @@ pub(super) async fn disrupt(
                      kubectl delete pod {pod} --namespace={namespace}"
                 )),
             };
-            plan.health.append(obstacle.as_deref().unwrap_or_default());
-            obstacle.is_none().then_some(pod)
+            if let Some(obstacle) = obstacle {
+                return Ok(Outcome::RolloutObstacle(obstacle));
+            }
+            Some(pod)
         }
         RolloutStep::DeletePod { pod, uid } => {
             kubernetes.delete_pod(&namespace, pod, uid).await?;
@@ -62,7 +68,7 @@ pub(super) async fn disrupt(
         let event = EventDraft::normal("NodeRestart", note);
         kubernetes.publish(&cluster.object_ref(&()), &event).await;
     }
-    Ok(())
+    Ok(Outcome::AsPlanned)
 }
 
 /// A node that stops moves its leaders away by itself. The operator does not wait for that, since a fence is for nodes that misbehave.

@@ -13,9 +13,8 @@ use crate::{
             self,
             quota::{self, Units},
         },
-        lineage,
-        storage_cluster::{StoragePlan, due_restore},
-        table::{LATER, ServiceState, TableObservation, TablePlan, TableStep, effective_spec},
+        storage_cluster::{Outcome, StorageReport},
+        table::{ServiceState, TableObservation, TablePlan, TableStep, effective_spec},
     },
     service::ServiceError,
 };
@@ -41,56 +40,39 @@ pub(super) async fn cluster(
     Ok(unless_forbidden(found)?.flatten().filter(|host| guests::guest(host, namespace).is_some()))
 }
 
-/// Adds to the plan of a cluster which of its guests are admitted.
-pub(super) async fn admit(
+/// Lists the tables of a cluster with guests, because a guest's prefix must not cover a table of somebody else.
+pub(super) async fn list_tables(
     cluster: &StorageCluster,
-    plan: &mut StoragePlan,
+    report: &StorageReport,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'static>, ReconcileError> {
     let mut tables = Err(format!("StorageCluster {} does not serve", cluster.name_any()));
     if guests::has_candidates(cluster)
-        && plan.health.is_available()
-        && has_its_tables(cluster, plan)
+        && report.health.is_available()
+        && report.has_its_tables(cluster)
         && let Some(database) = Database::connect(cluster, context).await?
     {
         tables = database.tables.names().await.map_err(|error| error.to_string());
     }
-    plan.status.guests = guests::admission(cluster, tables.as_deref().map_err(String::as_str));
-    if plan.health == Health::Synced {
-        plan.health = match &tables {
-            Err(why) if guests::health(&plan.status.guests) != Health::Synced => {
-                let message = format!("spec.guests cannot be checked yet: {why}");
-                plan.again = Some(LATER);
-                Health::Progressing { available: true, reason: Reason::Updating, message }
-            }
-            _ => guests::health(&plan.status.guests),
-        };
-    }
-    Ok(())
+    Ok(Outcome::Tables(tables))
 }
 
-/// Whether no restore can still bring tables that a guest's prefix covers.
-fn has_its_tables(cluster: &StorageCluster, plan: &StoragePlan) -> bool {
-    let next = lineage::with_status(cluster, plan.status.lineage.as_ref());
-    due_restore(&next).is_none() && !lineage::is_held(&next)
-}
-
-/// Takes the step out of the plan of a guest's Table if it would exceed a quota.
+/// Returns the health of a guest's Table whose planned step would exceed a quota.
 ///
 /// The caller holds the guest's turn until the step is done, so that two Tables do not both take what is left.
-pub(super) async fn enforce_quota(
+pub(super) async fn quota_refusal(
     guest: &Guest,
     observed: &TableObservation,
-    plan: &mut TablePlan,
+    plan: &TablePlan,
     database: &Database,
-) {
+) -> Option<Health> {
     let may_raise = match &plan.step {
         TableStep::Create(_) | TableStep::Restore(_) => true,
         TableStep::Update { change, .. } => change.may_raise_capacity(),
         _ => false,
     };
     if !may_raise {
-        return;
+        return None;
     }
     let live = match &observed.service {
         ServiceState::Present(table) => Some(&**table),
@@ -113,11 +95,8 @@ pub(super) async fn enforce_quota(
         }
         Ok::<_, ServiceError>(quota::of_capacity(max, &spec, live, others))
     };
-    let refusal = refusal.await.unwrap_or_else(|error| {
+    refusal.await.unwrap_or_else(|error| {
         let (available, message) = (live.is_some(), error.to_string());
         Some(Health::Recoverable { available, reason: Reason::StorageUnreachable, message })
-    });
-    if let Some(health) = refusal {
-        plan.withhold(health);
-    }
+    })
 }

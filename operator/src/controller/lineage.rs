@@ -15,13 +15,12 @@ use crate::{
     },
     names::{LIST_TABLE, StorageNames},
     plan::{
-        Health,
         lineage::{
-            self, Origin,
+            self, Finding, Origin,
             conclusion::{self, BACKUP_NAME, Step},
             search::{self, Preview, Search},
         },
-        storage_cluster::{SOON, StorageObservation, StoragePlan, availability, due_restore},
+        storage_cluster::{StorageObservation, StoragePlan, availability, due_restore},
     },
     service::{AdminService, Endpoint, ServiceError},
 };
@@ -42,54 +41,41 @@ impl Records {
     }
 }
 
-/// Takes the next step towards an established cluster, and makes `plan` follow from it.
+/// Takes the next step towards an established cluster.
 pub(super) async fn follow(
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
+    plan: &StoragePlan,
     keys: &Keys,
     context: &Context,
-) {
+) -> Finding {
     if observed.object.spec.backup.is_none() {
-        plan.status.lineage = None;
-        return;
+        return Finding::NoStore;
     }
-    let mut activity = None;
-    if let Ok(view) = &observed.cluster
-        && plan.health.is_available()
-        && plan.health.reason() != Reason::ClusterIdentityChanged
-    {
-        let pass = Pass { observed, keys, context };
-        let before = match plan.status.lineage.take() {
-            Some(known) if known.cluster_id == view.cluster_id => known,
-            _ => match pass.first_phase(&view.cluster_id).await {
-                Ok(phase) => LineageStatus {
-                    cluster_id: view.cluster_id.clone(),
-                    phase,
-                    ..Default::default()
-                },
-                Err(error) => {
-                    // Tables must not begin before the operator knows whether the cluster is new.
-                    let (reason, message) = (Reason::Starting, error.to_string());
-                    plan.health = Health::Progressing { available: false, reason, message };
-                    (plan.restore, plan.again) = (None, Some(SOON));
-                    return;
-                }
-            },
-        };
-        let before = match view.store_location.as_deref().filter(|_| plan.may_restore) {
-            Some(folder) => lineage::in_store(before, folder),
-            None => before,
-        };
-        let cluster = &lineage::with_status(&observed.object, Some(&before));
-        plan.status.lineage = Some(match pass.advance(cluster, before.clone(), plan).await {
-            Ok((status, waits_for)) => {
-                activity = waits_for;
-                LineageStatus { problem: None, ..status }
+    let serves =
+        plan.health.is_available() && plan.health.reason() != Reason::ClusterIdentityChanged;
+    let Some(view) = observed.cluster.as_ref().ok().filter(|_| serves) else {
+        return Finding::NotAsked;
+    };
+    let pass = Pass { observed, keys, context };
+    let before = match &plan.status.lineage {
+        Some(known) if known.cluster_id == view.cluster_id => known.clone(),
+        _ => match pass.first_phase(&view.cluster_id).await {
+            Ok(phase) => {
+                LineageStatus { cluster_id: view.cluster_id.clone(), phase, ..Default::default() }
             }
-            Err(error) => lineage::failed(cluster, before, error.to_string()),
-        });
-    }
-    lineage::report(&observed.object, plan, activity);
+            Err(error) => return Finding::MayBeNew(error.to_string()),
+        },
+    };
+    let before = match view.store_location.as_deref().filter(|_| plan.may_restore) {
+        Some(folder) => lineage::in_store(before, folder),
+        None => before,
+    };
+    let cluster = &lineage::with_status(&observed.object, Some(&before));
+    let (status, step) = match pass.advance(cluster, before.clone(), plan).await {
+        Ok((status, step)) => (LineageStatus { problem: None, ..status }, step),
+        Err(error) => (lineage::failed(cluster, before, error.to_string()), None),
+    };
+    Finding::Next(Box::new(status), step)
 }
 
 struct Pass<'a> {
@@ -112,13 +98,13 @@ impl Pass<'_> {
         Ok(if has_served { Phase::Unrecorded } else { Phase::Searching })
     }
 
-    /// Returns the next status once the store has it, and what a restore waits for.
+    /// Returns the next status once the store has it, and the step that an unfinished restore has taken.
     async fn advance(
         &self,
         cluster: &StorageCluster,
         before: LineageStatus,
-        plan: &mut StoragePlan,
-    ) -> Result<(LineageStatus, Option<String>), ServiceError> {
+        plan: &StoragePlan,
+    ) -> Result<(LineageStatus, Option<Step>), ServiceError> {
         let ready = self.observed.pods.iter().find(|pod| pod.is_ready && !pod.is_terminating);
         let admin = admin(cluster, ready.map_or("", |pod| &pod.name), self.keys, self.context);
         let (mut status, mut step) = (before, None);
@@ -137,23 +123,14 @@ impl Pass<'_> {
             let folder = view.and_then(|view| view.store_location.clone());
             self.record((folder, origin), &*admin).await?;
         }
-        let activity = match step {
-            None => None,
-            Some(Step::Wait(activity)) => Some(activity),
-            Some(Step::Repeat) => {
-                plan.status.restore = None;
-                None
+        if let Some(Step::BackUp(tables)) = &step {
+            let (region, key) = (&cluster.spec.region, self.keys.operator.access_key());
+            let backups = self.context.clients.backups(&self.endpoint(), region, key);
+            for table in tables {
+                backups.create_backup(table, BACKUP_NAME).await?;
             }
-            Some(Step::BackUp(tables)) => {
-                let (region, key) = (&cluster.spec.region, self.keys.operator.access_key());
-                let backups = self.context.clients.backups(&self.endpoint(), region, key);
-                for table in &tables {
-                    backups.create_backup(table, BACKUP_NAME).await?;
-                }
-                Some("the restored tables are being backed up".to_owned())
-            }
-        };
-        Ok((status, activity))
+        }
+        Ok((status, step))
     }
 
     async fn search(

@@ -5,18 +5,15 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{Resource as _, ResourceExt as _};
 use stator_admin_api::{Peer, ReplicationChange};
-use stator_model::table::GLOBAL_TABLE_VERSION;
 
 use super::{Context, ReconcileError, database::Database, table::cluster_state};
 use crate::{
-    crd::{Reason, StorageCluster, Table, replication::LocalReplicaStatus, table::TableStatus},
+    crd::{Reason, StorageCluster, Table, replication::LocalReplicaStatus},
     names::StorageNames,
     plan::{
         EventDraft, Health,
-        replication::{
-            Wanted, describe_replicas, event, holders, is_attached, pairing, plan, recheck_after,
-        },
-        table::{ClusterState, TablePlan, TableStep, is_read_only},
+        replication::{Wanted, event, holders, is_attached, pairing, plan},
+        table::{ClusterState, TablePlan, TableReport, TableStep, is_read_only, with_replicas},
     },
     service::{AdminService, ServiceError},
 };
@@ -166,24 +163,25 @@ async fn connect(
     Ok(database.admin(context).await?)
 }
 
-/// Applies `spec.tableReplicas` once the table itself needs no step.
+/// Applies `spec.tableReplicas` once the table itself needs no step. Returns the report with the outcome.
 pub(super) async fn table_replicas(
     table: &Table,
-    plan: &mut TablePlan,
-    status: &mut TableStatus,
+    plan: &TablePlan,
+    report: TableReport,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<TableReport, ReconcileError> {
     let spec = &table.spec;
-    let before = status.stator.as_mut().and_then(|stator| stator.replication.take());
+    let before = report.status.stator.as_ref().and_then(|stator| stator.replication.clone());
     let mut replica = before
         .filter(|_| spec.table_replicas.is_some())
         .map(|before| LocalReplicaStatus { peers: Vec::new(), ..before });
     let is_due = (spec.lists_replicas() || replica.is_some())
         && plan.step == TableStep::Report
-        && plan.health.allows_replication()
+        && report.health.allows_replication()
         && table.metadata.deletion_timestamp.is_none();
     let clusters =
         context.kubernetes.namespaced::<StorageCluster>(&table.namespace().unwrap_or_default());
+    let mut outcome = None;
     if is_due && let Some(cluster) = clusters.get_opt(spec.storage_cluster()).await? {
         let replicator = Replicator { cluster: &cluster, about: table.object_ref(&()), context };
         let wanted = wanted_by(table);
@@ -195,14 +193,9 @@ pub(super) async fn table_replicas(
             replica.take_if(|_| health == Health::Synced);
             health
         };
-        plan.again = plan.again.or_else(|| recheck_after(&health));
-        plan.health = plan.health.clone().worse(health);
+        outcome = Some(health);
     }
-    status.replicas =
-        replica.as_ref().map(describe_replicas).filter(|replicas| !replicas.is_empty());
-    status.global_table_version = status.replicas.as_ref().map(|_| GLOBAL_TABLE_VERSION.to_owned());
-    status.stator.get_or_insert_default().replication = replica;
-    Ok(())
+    Ok(with_replicas(report, replica, outcome))
 }
 
 fn wanted_by(table: &Table) -> Wanted {

@@ -3,9 +3,12 @@
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
-use kube::{Resource, ResourceExt as _, core::object::HasStatus};
+use kube::{
+    Resource, ResourceExt as _,
+    core::object::{HasSpec, HasStatus},
+};
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Context, ReconcileError};
 use crate::{
@@ -24,8 +27,12 @@ use crate::{
         table::TableStatus,
         trigger::TriggerStatus,
     },
-    names::StorageNames,
-    plan::{EventDraft, Health, pause_event, paused, typos},
+    names::{NEWER_FIELDS_ANNOTATION, StorageNames},
+    plan::{
+        EventDraft, Health, pause_event, paused,
+        pruning::{self, Finding},
+        typos,
+    },
 };
 
 /// A kind whose status this operator writes.
@@ -35,6 +42,7 @@ pub(super) trait Reported:
     + Clone
     + Debug
     + DeserializeOwned
+    + HasSpec<Spec: Serialize>
 {
     /// Its name in metrics and log lines.
     const KIND: &'static str;
@@ -109,7 +117,16 @@ pub(super) async fn report<K: Reported>(
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let (status, events) = prepare(object, status, health, context);
-    write(object, &status, &events, context).await
+    write(object, &status, &events, context).await?;
+    if let Finding::Outdated(record) = check_pruning(object) {
+        let annotation = (NEWER_FIELDS_ANNOTATION, record.as_deref());
+        context.kubernetes.annotate(object, annotation).await?;
+    }
+    Ok(())
+}
+
+fn check_pruning<K: Reported>(object: &K) -> Finding {
+    pruning::check(K::KIND, object.meta(), &json!(object.spec()))
 }
 
 /// Counts the object as [`report`] does, and returns whether that would write nothing.
@@ -120,7 +137,8 @@ pub(super) fn is_reported<K: Reported>(
     context: &Context,
 ) -> bool {
     let (status, events) = prepare(object, status, health, context);
-    events.is_empty() && object.status() == Some(&status)
+    let is_recorded = !matches!(check_pruning(object), Finding::Outdated(_));
+    is_recorded && events.is_empty() && object.status() == Some(&status)
 }
 
 /// Returns the whole status, and the Events about its changes.
@@ -160,6 +178,13 @@ fn prepare<K: Reported>(
     events.extend(new_loss.map(|message| EventDraft::warning(condition::DATA_LOST, message)));
     conditions.extend(loss);
     conditions.extend(backups);
+    if let Finding::Pruned(pruned) = check_pruning(object) {
+        let is_new = condition::find(before, condition::FIELDS_PRUNED).is_none();
+        let message = pruned.message.as_ref().filter(|_| is_new);
+        events
+            .extend(message.map(|message| EventDraft::warning(condition::FIELDS_PRUNED, message)));
+        conditions.push(*pruned);
+    }
     for kind in [condition::ENCRYPTED, condition::RECORDS_EXPIRED, condition::SPREAD_RELAXED] {
         conditions.extend(condition::find(status.conditions(), kind).cloned());
     }

@@ -14,19 +14,17 @@ use crate::{
         secrets::Keys,
         storage::{self, Standing, present},
     },
-    crd::{StorageCluster, StorageClusterSpec, storage_cluster::Resize},
+    crd::{StorageCluster, StorageClusterSpec},
     names::StorageNames,
     observe,
     plan::{
-        EventDraft, Health,
+        EventDraft,
         replacement::volume_claim,
-        resize::{ResizeStep, accepted, refused},
+        resize::ResizeStep,
         storage_cluster::{
-            ClusterView, NodeView, PodView, StorageObservation, StoragePlan, has_formed,
+            ClusterView, NodeView, Outcome, PodView, StorageObservation, StoragePlan, has_formed,
         },
-        table::LATER,
     },
-    service::ServiceError,
     size::Size,
 };
 
@@ -68,7 +66,10 @@ pub(super) async fn standing(
         Age::Formed
     };
     let (placement, spread) = placement::decide(cluster, age, context).await?;
-    Ok(Standing { placement, spread, ..Standing::new(size, sets, listed.is_some(), image) })
+    let standing = Standing::new(size, sets, listed.is_some(), image);
+    let limits_memory =
+        age == Age::New || observe::limits_memory(&context.kubernetes, names).await?;
+    Ok(Standing { limits_memory, placement, spread, ..standing })
 }
 
 /// What the running pods say of themselves that the cluster does not list.
@@ -89,24 +90,24 @@ pub(super) async fn outsiders(
 }
 
 /// Takes the planned step. `cluster` has the settings that its pods are to have.
-pub(super) async fn resize(
-    step: &ResizeStep,
+pub(super) async fn resize<'a>(
+    plan: &'a StoragePlan,
     cluster: &StorageCluster,
     standing: Standing,
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
     keys: &Keys,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'a>, ReconcileError> {
+    let Some(step) = &plan.resize else { return Ok(Outcome::AsPlanned) };
     let names = StorageNames::of(cluster);
     match step {
         ResizeStep::Add => {
             let size = standing.size.clone().and(&Size::of(&cluster.spec));
             have(size, cluster, standing, context).await?;
         }
-        ResizeStep::Remove(node) => remove(node, observed, plan, keys, context).await,
+        ResizeStep::Remove(node) => return Ok(remove(node, observed, keys, context).await),
         ResizeStep::Keep(node) => {
-            let Some(member) = member(observed, node) else { return Ok(()) };
+            let Some(member) = member(observed, node) else { return Ok(Outcome::AsPlanned) };
             match admin(cluster, member, keys, context).keep_node(node).await {
                 Ok(()) => {
                     let note = format!("storage node {node} stays, because the spec asks for it");
@@ -118,7 +119,7 @@ pub(super) async fn resize(
         }
         ResizeStep::Clear(node) => {
             if !is_out(node, observed, keys, context).await {
-                return Ok(());
+                return Ok(Outcome::AsPlanned);
             }
             let kubernetes = &context.kubernetes;
             let known = observed.object.status.as_ref().and_then(|status| status.resize.as_ref());
@@ -136,8 +137,6 @@ pub(super) async fn resize(
                 let size = standing.size.clone().without(&names, node);
                 have(size, cluster, standing, context).await?;
             }
-            let is_done = |known: &mut Resize| known.leaving.as_ref() == Some(node);
-            plan.status.resize.take_if(is_done);
             let note = if has_left {
                 format!(
                     "storage node {node} is not in the cluster any more; its pod and its PersistentVolumeClaim were deleted"
@@ -149,9 +148,10 @@ pub(super) async fn resize(
                 )
             };
             tell(observed, &EventDraft::normal("NodeRemoved", note), context).await;
+            return Ok(Outcome::Cleared(node));
         }
     }
-    Ok(())
+    Ok(Outcome::AsPlanned)
 }
 
 /// Has the cluster exactly these pods.
@@ -166,32 +166,21 @@ pub(super) async fn have(
     Ok(())
 }
 
-/// Asks the cluster to do without `node`, and puts the answer into the plan.
-async fn remove(
-    node: &str,
+/// Asks the cluster to do without `node`.
+async fn remove<'a>(
+    node: &'a str,
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
     keys: &Keys,
     context: &Context,
-) {
-    let Some(member) = member(observed, node) else { return };
-    match admin(&observed.object, member, keys, context).remove_node(node).await {
-        Ok(()) => {
-            plan.status.resize = Some(accepted(observed, node));
-            let note =
-                format!("storage node {node} moves its replicas to other nodes, and then leaves");
-            tell(observed, &EventDraft::normal("NodeLeaves", note), context).await;
-        }
-        Err(ServiceError::Refused { message, .. }) => {
-            plan.health = refused(node, &message);
-            plan.again = Some(LATER);
-        }
-        Err(error) => {
-            if let Health::Progressing { message, .. } = &mut plan.health {
-                *message = format!("{message}; the last request failed: {error}");
-            }
-        }
+) -> Outcome<'a> {
+    let Some(member) = member(observed, node) else { return Outcome::AsPlanned };
+    let answer = admin(&observed.object, member, keys, context).remove_node(node).await;
+    if answer.is_ok() {
+        let note =
+            format!("storage node {node} moves its replicas to other nodes, and then leaves");
+        tell(observed, &EventDraft::normal("NodeLeaves", note), context).await;
     }
+    Outcome::Removal(node, answer)
 }
 
 /// A node that can be asked about `node`.

@@ -1,7 +1,7 @@
-//! Remembers what the last whole reconcile of a settled object has read, so that a resync can be a short check (ADR 0079).
+//! The cache of reads at rest: what the last whole reconcile has read, so that a resync can be a short check (ADR 0076, ADR 0079).
 //!
 //! A short check asks only what no watch reports: the storage nodes, and the Secrets with keys. It decides nothing. If anything
-//! differs, a whole reconcile follows.
+//! differs, a whole reconcile follows. So every write follows fresh reads.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,22 +16,24 @@ use kube::{
 use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
 
-use super::{CHILDREN, Context, access, dax_cluster, storage_cluster};
+use super::{CHILDREN, Context, access, dax_cluster, storage_cluster, surroundings::Surroundings};
 use crate::client::watch_config;
 
 /// After this many resync periods a reconcile is whole again. That repairs the children that no watch covers.
 const RESYNCS_MAX: u32 = 10;
 
-/// The settled objects of all kinds.
+/// The cached reads of all kinds.
 #[derive(Default)]
 pub(super) struct Rests {
-    pub(super) storage: Rest<storage_cluster::Seen>,
-    pub(super) caches: Rest<dax_cluster::Seen>,
-    pub(super) access: Rest<access::Seen>,
+    pub(super) storage: Rest<storage_cluster::Seen, RESYNCS_MAX>,
+    pub(super) caches: Rest<dax_cluster::Seen, RESYNCS_MAX>,
+    pub(super) access: Rest<access::Seen, RESYNCS_MAX>,
+    /// Shared by the Tables of a namespace that name the same storage cluster. No watch covers it all, so it lasts one period.
+    pub(super) surroundings: Rest<Surroundings, 1>,
 }
 
 impl Rests {
-    /// Makes the next reconciles in `namespace` whole, or those in all namespaces.
+    /// Drops the cached reads of clusters and of access, so that their next reconciles read everything. `None` means all namespaces.
     pub(super) fn wake(&self, namespace: Option<&str>) {
         self.storage.wake(namespace);
         self.caches.wake(namespace);
@@ -39,54 +41,109 @@ impl Rests {
     }
 }
 
-/// The settled objects of one kind, by namespace and name.
-pub(super) struct Rest<T>(Mutex<BTreeMap<Key, State<T>>>);
+/// The cached reads of one kind, by namespace and name. Each is valid for `RESYNCS` resync periods.
+pub(super) struct Rest<T, const RESYNCS: u32>(Mutex<State<T>>);
 
 type Key = (Option<String>, Option<String>);
 
-enum State<T> {
-    /// A whole reconcile runs. A change that arrives meanwhile removes this state.
-    Reading,
-    Settled {
-        /// The `resourceVersion` of the object.
-        version: Option<String>,
-        since: Timestamp,
-        seen: Arc<T>,
-    },
+struct State<T> {
+    entries: BTreeMap<Key, Entry<T>>,
+    last_id: u64,
 }
 
-impl<T> Default for Rest<T> {
+/// A change removes the entry. A reading that overlaps the change then finds no entry with its id, and caches nothing.
+struct Entry<T> {
+    id: u64,
+    cached: Option<Cached<T>>,
+}
+
+struct Cached<T> {
+    /// The `resourceVersion` of the object.
+    version: Option<String>,
+    /// When the reading began.
+    start: Timestamp,
+    /// Whether a caller was told to read again.
+    is_renewing: bool,
+    seen: Arc<T>,
+}
+
+impl<T> Cached<T> {
+    fn is_within(&self, resyncs: u32, context: &Context) -> bool {
+        context.now().duration_since(self.start).unsigned_abs() < context.resync * resyncs
+    }
+}
+
+impl<T, const RESYNCS: u32> Default for Rest<T, RESYNCS> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self(Mutex::new(State { entries: BTreeMap::new(), last_id: 0 }))
     }
 }
 
-impl<T> Rest<T> {
+impl<T, const RESYNCS: u32> Rest<T, RESYNCS> {
     /// Notes that a whole reconcile begins to read.
-    pub(super) fn begin(&self, object: &ObjectMeta) {
-        self.0.lock().insert(key(object), State::Reading);
+    pub(super) fn begin(&self, object: &ObjectMeta, context: &Context) -> Reading<'_, T> {
+        let mut state = self.0.lock();
+        // Nobody asks again for what a deleted object has left.
+        state.entries.retain(|_, entry| {
+            entry.cached.as_ref().is_none_or(|cached| cached.is_within(RESYNCS + 1, context))
+        });
+        state.last_id += 1;
+        let new = Entry { id: state.last_id, cached: None };
+        let id = state.entries.entry(key(object)).or_insert(new).id;
+        Reading { state: &self.0, key: key(object), id, start: context.now(), cached: None }
     }
 
-    /// Ends a whole reconcile. `seen` is what it has read, if the object needs nothing.
-    pub(super) fn end(&self, object: &ObjectMeta, seen: Option<T>, context: &Context) {
-        let mut all = self.0.lock();
-        if let (Some(State::Reading), Some(seen)) = (all.remove(&key(object)), seen) {
-            let (version, since) = (object.resource_version.clone(), context.now());
-            all.insert(key(object), State::Settled { version, since, seen: Arc::new(seen) });
-        }
-    }
-
-    /// What was read for this version of the object, unless a whole reconcile is due.
+    /// Returns what was read for this version of the object, unless a whole reconcile is due.
+    ///
+    /// Only one caller gets `None` for an expired entry, and reads again. The others use it meanwhile, for one more period at most.
     pub(super) fn seen(&self, object: &ObjectMeta, context: &Context) -> Option<Arc<T>> {
-        let all = self.0.lock();
-        let State::Settled { version, since, seen } = all.get(&key(object))? else { return None };
-        let age = context.now().duration_since(*since).unsigned_abs();
-        (*version == object.resource_version && age < context.resync * RESYNCS_MAX)
-            .then(|| Arc::clone(seen))
+        let mut state = self.0.lock();
+        let cached = state.entries.get_mut(&key(object))?.cached.as_mut()?;
+        let is_fresh = cached.is_within(RESYNCS + u32::from(cached.is_renewing), context);
+        cached.is_renewing |= !is_fresh;
+        (is_fresh && cached.version == object.resource_version).then(|| Arc::clone(&cached.seen))
     }
 
+    /// Drops the entries of `namespace`, or all.
     pub(super) fn wake(&self, namespace: Option<&str>) {
-        self.0.lock().retain(|(own, _), _| namespace.is_some() && own.as_deref() != namespace);
+        self.wake_if(|own, _| namespace.is_none_or(|namespace| namespace == own));
+    }
+
+    /// Drops the entries for whose namespace and name `is_changed` holds.
+    pub(super) fn wake_if(&self, is_changed: impl Fn(&str, &str) -> bool) {
+        self.0.lock().entries.retain(|(namespace, name), _| {
+            !is_changed(namespace.as_deref().unwrap_or(""), name.as_deref().unwrap_or(""))
+        });
+    }
+}
+
+/// The reads of one whole reconcile. Without [`Reading::keep`], as after an error, its end drops the entry.
+pub(super) struct Reading<'a, T> {
+    state: &'a Mutex<State<T>>,
+    key: Key,
+    id: u64,
+    start: Timestamp,
+    cached: Option<Cached<T>>,
+}
+
+impl<T> Reading<'_, T> {
+    /// Caches what was read for this version of the object, unless a change has arrived since the reading began.
+    pub(super) fn keep(mut self, object: &ObjectMeta, seen: impl Into<Arc<T>>) {
+        let (version, start) = (object.resource_version.clone(), self.start);
+        self.cached = Some(Cached { version, start, is_renewing: false, seen: seen.into() });
+    }
+}
+
+impl<T> Drop for Reading<'_, T> {
+    fn drop(&mut self) {
+        let entries = &mut self.state.lock().entries;
+        let Some(entry) = entries.get_mut(&self.key).filter(|entry| entry.id == self.id) else {
+            return;
+        };
+        entry.cached = self.cached.take();
+        if entry.cached.is_none() {
+            entries.remove(&self.key);
+        }
     }
 }
 

@@ -12,8 +12,9 @@ use super::{
     worker::Workers,
 };
 use crate::{
-    children::{extend, worker::gateway},
+    children::worker::gateway,
     crd::{RestGateway, Table, access::Role, rest_gateway::RestGatewayStatus},
+    json::extend,
     names::WorkerNames,
     observe::GetNamed as _,
     plan::{

@@ -18,6 +18,7 @@ use super::{
     replacement::replace,
     report::{Reported as _, report, report_failure, report_pause, report_typos},
     resize::{outsiders, resize, standing},
+    rest::Reading,
     secrets, tls,
     volume_growth::grow_volumes,
 };
@@ -30,21 +31,22 @@ use crate::{
     names::{STORAGE_CLUSTER_LABEL, StorageNames},
     observe,
     plan::{
-        EventDraft, Health,
+        Health,
         absence::{SERVED_SPEC_ANNOTATION, mismatch},
         encryption::{has_begun, known, missing_key},
         founding::FoundingView,
+        lineage::restore_after,
         placement::zone_shortage,
         storage_cluster::{
-            ClusterView, PodView, ReturningCluster, StatefulSetView, StorageObservation,
-            StoragePlan, accepted, availability, has_formed, location, plan, unfinished,
+            ClusterView, Outcome, PodView, StatefulSetView, StorageObservation, StoragePlan,
+            StorageReport, accepted, availability, conclude, has_formed, plan, restore_events,
             was_restored,
         },
         table::LATER,
         tls::{endpoint, without_certificate},
         volumes::class_trouble,
     },
-    service::{AdminService, Endpoint, ServiceError},
+    service::{AdminService, Endpoint},
 };
 
 pub(super) async fn reconcile(
@@ -99,7 +101,7 @@ pub async fn reconcile_storage_cluster(
     seen: &StorageCluster,
     context: &Context,
 ) -> Result<Action, ReconcileError> {
-    context.rests.storage.begin(&seen.metadata);
+    let reading = context.rests.storage.begin(&seen.metadata, context);
     let Some(cluster) = live_cluster(seen, context).await? else {
         return Ok(Action::await_change());
     };
@@ -110,7 +112,7 @@ pub async fn reconcile_storage_cluster(
         return Ok(context.again(None));
     }
     report_typos(&cluster, &json!(cluster.spec), context).await;
-    let result = Box::pin(converge(&cluster, context)).await;
+    let result = Box::pin(converge(&cluster, reading, context)).await;
     if let Err(error) = &result {
         let status = cluster.status.clone().unwrap_or_default();
         report_failure(&cluster, status, error, context).await;
@@ -118,7 +120,11 @@ pub async fn reconcile_storage_cluster(
     result
 }
 
-async fn converge(written: &StorageCluster, context: &Context) -> Result<Action, ReconcileError> {
+async fn converge(
+    written: &StorageCluster,
+    reading: Reading<'_, Seen>,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
     let cluster = &grown(written, context).await?;
     let names = StorageNames::of(cluster);
     let served = absence::served_spec(&names, context).await?;
@@ -170,35 +176,70 @@ async fn converge(written: &StorageCluster, context: &Context) -> Result<Action,
         observed.founding = Box::pin(founding(cluster, &observed.pods, &keys, context)).await?;
     }
     recall_restore(&mut observed, served.as_ref());
-    let mut plan = plan(&observed);
-    match hold.or_else(|| Some((Reason::MasterKeyNotUsable, missing_key(&observed)?))) {
-        Some((reason, message)) => plan.hold(reason, message),
-        None => Box::pin(tls::advance(&observed, &mut plan, &keys, context)).await?,
+    let hold = hold.or_else(|| Some((Reason::MasterKeyNotUsable, missing_key(&observed)?)));
+    let is_held = hold.is_some();
+    let plan = match hold {
+        Some((reason, message)) => plan(&observed).held(reason, message),
+        None => paced(plan(&observed), written, served.as_ref(), context),
+    };
+    let specs = Specs { written, usable: &usable, served: served.as_ref() };
+    let steps = take_steps(&plan, is_held, &observed, specs, standing, &keys, context);
+    let found = Box::pin(steps).await?;
+    let seen = Seen::of(observed, keys).filter(|_| found.is_settled());
+    report(cluster, found.status, &found.health, context).await?;
+    if let Some(seen) = seen {
+        reading.keep(&written.metadata, seen);
     }
-    pace(&mut plan, written, served.as_ref(), context);
-    disrupt(&observed, &mut plan, &keys, context).await?;
-    Box::pin(lineage::follow(&observed, &mut plan, &keys, context)).await;
-    if let Some(restore) = plan.restore.clone() {
-        bring_back(&restore, &observed, &mut plan, &keys, context).await;
+    Ok(context.again(found.again))
+}
+
+/// Three versions of a cluster's spec.
+#[derive(Clone, Copy)]
+struct Specs<'a> {
+    /// The object as the user has written it.
+    written: &'a StorageCluster,
+    /// The same with the settings that its pods are to have.
+    usable: &'a StorageCluster,
+    /// The last spec with which its volumes served.
+    served: Option<&'a StorageClusterSpec>,
+}
+
+/// Takes the steps of `plan` in order, and returns the report after their outcomes. `is_held` says that a Secret is missing.
+async fn take_steps(
+    plan: &StoragePlan,
+    is_held: bool,
+    observed: &StorageObservation,
+    Specs { written, usable, served }: Specs<'_>,
+    standing: Standing,
+    keys: &Keys,
+    context: &Context,
+) -> Result<StorageReport, ReconcileError> {
+    let (cluster, names) = (&observed.object, StorageNames::of(written));
+    let after = |found, outcome| conclude(observed, found, outcome);
+    let mut found = plan.expected();
+    if !is_held {
+        found = after(found, Box::pin(tls::advance(observed, plan, keys, context)).await?);
     }
-    if let Some(node) = plan.replace.clone() {
-        replace(&node, &observed, &mut plan, &keys, context).await;
+    context.upgrades.note(StorageCluster::KIND, &written.metadata, &found.health, context.now());
+    found = after(found, disrupt(observed, plan, keys, context).await?);
+    let finding = Box::pin(lineage::follow(observed, plan, keys, context)).await;
+    let restore = restore_after(&observed.object, plan, &finding);
+    found = after(found, Outcome::Lineage(finding));
+    if let Some(restore) = &restore {
+        found = after(found, bring_back(restore, observed, keys, context).await);
     }
-    grow_volumes(&usable, &written.spec, &standing, &mut plan, context).await?;
-    let has_served = plan.health == Health::Synced;
-    make_space(&usable, &standing, &observed, &mut plan, context).await?;
-    if let Some(step) = plan.resize.clone() {
-        resize(&step, &usable, standing, &observed, &mut plan, &keys, context).await?;
-    }
+    found = after(found, replace(observed, plan, keys, context).await);
+    found = after(found, grow_volumes(usable, &written.spec, &standing, context).await?);
+    let has_served = found.health == Health::Synced;
+    let is_settled = has_served && plan.resize.is_none();
+    found = after(found, make_space(usable, &standing, observed, is_settled, context).await?);
+    found = after(found, resize(plan, usable, standing, observed, keys, context).await?);
     context.kubernetes.label_claims(&names, cluster.spec.volume_claim_metadata.as_ref()).await?;
-    if has_served && served.as_ref() != Some(&written.spec) {
+    if has_served && served != Some(&written.spec) {
         record_served_spec(&written.spec, &names, context).await?;
     }
-    Box::pin(guests::admit(cluster, &mut plan, context)).await?;
-    let seen = Seen::of(observed, keys).filter(|_| plan.is_settled());
-    report(cluster, plan.status, &plan.health, context).await?;
-    context.rests.storage.end(&written.metadata, seen, context);
-    Ok(context.again(plan.again))
+    let tables = Box::pin(guests::list_tables(cluster, &found, context)).await?;
+    Ok(after(found, tables))
 }
 
 /// Counts `spec.restore` as done if the volumes have had it under an earlier object.
@@ -210,22 +251,22 @@ fn recall_restore(observed: &mut StorageObservation, served: Option<&StorageClus
     }
 }
 
-/// Postpones a rolling update that the spec has not asked for, while another cluster has one.
-fn pace(
-    plan: &mut StoragePlan,
+/// Returns the plan with its rolling update postponed, if the spec has not asked for it and another cluster has one.
+fn paced(
+    plan: StoragePlan,
     cluster: &StorageCluster,
     served: Option<&StorageClusterSpec>,
     context: &Context,
-) {
-    let (kind, now) = (StorageCluster::KIND, context.now());
+) -> StoragePlan {
     if plan.disturbs()
         && served == Some(&cluster.spec)
         && matches!(plan.health, Health::Progressing { available: true, .. })
-        && let Some(waiting) = context.upgrades.wait(kind, &cluster.metadata, now)
+        && let Some(waiting) =
+            context.upgrades.wait(StorageCluster::KIND, &cluster.metadata, context.now())
     {
-        plan.postpone(waiting);
+        return plan.postponed(waiting);
     }
-    context.upgrades.note(kind, &cluster.metadata, &plan.health, now);
+    plan
 }
 
 /// Reads everything that the plan depends on, after the children were written. `present` are the names of the pods that there are to be.
@@ -381,60 +422,21 @@ pub(super) fn admin(
 }
 
 /// Has the storage nodes restore the tables of a lost cluster.
-async fn bring_back(
-    restore: &ClusterRestore,
+async fn bring_back<'a>(
+    restore: &'a ClusterRestore,
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
     keys: &Keys,
     context: &Context,
-) {
-    let time = restore.restore_date_time.as_deref().map(str::parse).transpose();
-    let (Ok(time), Ok(view)) = (time, &observed.cluster) else {
-        let message = "spec.restore.restoreDateTime: is not a valid timestamp".to_owned();
-        plan.health = Health::Terminal { available: true, reason: Reason::InvalidSpec, message };
-        return;
+) -> Outcome<'a> {
+    let Ok(time) = restore.restore_date_time.as_deref().map(str::parse).transpose() else {
+        return Outcome::InvalidRestoreTime;
     };
     let ready = observed.pods.iter().find(|pod| pod.is_ready).map(|pod| pod.name.as_str());
     let admin = admin(&observed.object, ready.unwrap_or_default(), keys, context);
-    let (available, reason) = (true, Reason::RestoreRefused);
-    plan.again = Some(LATER);
-    match admin.restore_cluster(&restore.location, time).await {
-        Ok(ReturningCluster { tables, .. }) if unfinished(&tables).is_some() => {
-            let message = unfinished(&tables).unwrap_or_default();
-            plan.health = Health::Recoverable { available, reason, message };
-        }
-        Ok(ReturningCluster { tables, warnings }) => {
-            let done = accepted(restore, &tables, observed.now);
-            let when = done.restored_to.as_ref().map_or_else(String::new, |second| {
-                format!(", those with point-in-time recovery to {second}")
-            });
-            plan.status.restore = Some(done);
-            // From now on this is the cluster, and not the lost one.
-            plan.status.cluster_id = Some(view.cluster_id.clone());
-            plan.status.backup_location = location(&observed.object, &view.cluster_id, Some(view));
-            let lost = tables.iter().filter(|table| table.problem.is_some()).count();
-            let (all, from) = (tables.len(), &restore.location);
-            let back = all - lost;
-            let note = format!("{back} of {all} tables are being restored from {from}{when}");
-            let event = match lost {
-                0 => EventDraft::normal("TablesReturn", note),
-                _ => EventDraft::warning(
-                    "TablesReturn",
-                    format!("{note}; status.restore has the others"),
-                ),
-            };
-            context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;
-            if !warnings.is_empty() {
-                let event = EventDraft::warning("RestoreWarnings", warnings.join("; "));
-                context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;
-            }
-        }
-        Err(ServiceError::Refused { message, .. }) => {
-            plan.health = Health::Terminal { available, reason, message };
-        }
-        Err(error) => {
-            let message = error.to_string();
-            plan.health = Health::Recoverable { available, reason, message };
-        }
+    let answer = admin.restore_cluster(&restore.location, time).await;
+    let events = answer.as_ref().map(|begun| restore_events(observed, restore, begun));
+    for event in events.unwrap_or_default() {
+        context.kubernetes.publish(&observed.object.object_ref(&()), &event).await;
     }
+    Outcome::Restore(restore, answer)
 }

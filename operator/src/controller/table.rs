@@ -6,10 +6,10 @@ use kube::{Resource as _, core::DeserializeGuard, runtime::controller::Action};
 
 use super::{
     Context, ReconcileError,
-    access::grants::await_grants,
+    access::grants::grants_health,
     adoption,
     database::Database,
-    guests::enforce_quota,
+    guests::quota_refusal,
     live, placement, readable, replication,
     report::{Reported as _, is_reported, note, report, report_failure},
     surroundings::{self, Surroundings},
@@ -21,14 +21,12 @@ use crate::{
     plan::{
         EventDraft, creation_order, grace,
         guests::{Objection, guest, objection},
-        refusal,
         table::{
-            ClusterState, FINALIZER, LATER, ServiceState, TableObservation, TablePlan, TableStep,
-            cache, is_unfinished,
+            ClusterState, FINALIZER, Outcome, ServiceState, TableObservation, TablePlan,
+            TableReport, TableStep, cache, conclude, grants,
             loss::{self, LossView},
             plan, removed, status,
         },
-        table_changes::ServiceTable,
     },
     service::ServiceError,
 };
@@ -87,21 +85,22 @@ async fn at_rest(
     let surroundings = surroundings::cached(table, context)?;
     // The next attempt reports an error.
     let observed = observe(table.clone(), older_sibling, &surroundings, context).await.ok()?;
-    let mut plan = plan(&observed);
-    let mut status = status(table, &plan);
-    await_grants(table, &mut plan, &mut status, context);
+    let plan = plan(&observed);
+    let found = conclude(table, &plan, Outcome::Done(None), None, context.now());
+    let found = grants::wait(found, table, grants_health(table, context));
+    let action = next_check(table, &found, context);
     let is_at_rest = plan.step == TableStep::Report
-        && plan.events.is_empty()
-        && !cache::may_wait(table, &plan.health, context.now())
-        && is_reported(table, status, &plan.health, context);
-    is_at_rest.then(|| next_check(table, &plan, context))
+        && found.events.is_empty()
+        && !cache::may_wait(table, &found.health, context.now())
+        && is_reported(table, found.status, &found.health, context);
+    is_at_rest.then_some(action)
 }
 
-fn next_check(table: &Table, plan: &TablePlan, context: &Context) -> Action {
+fn next_check(table: &Table, found: &TableReport, context: &Context) -> Action {
     let before =
         table.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    context.again(plan.again.map(|pause| {
-        pause.max(grace::backoff(&plan.health, before, context.now()).min(context.resync))
+    context.again(found.again.map(|pause| {
+        pause.max(grace::backoff(&found.health, before, context.now()).min(context.resync))
     }))
 }
 
@@ -138,86 +137,74 @@ async fn converge(
     let surroundings = Box::pin(surroundings::read(&table, context)).await?;
     let database = surroundings.database.as_ref();
     let observed = Box::pin(observe(table, older_sibling, &surroundings, context)).await?;
-    let mut plan = plan(&observed);
-    let namespace = observed.table.metadata.namespace.as_deref().unwrap_or_default();
-    let mut turn = None;
-    if let Some(database) = database
-        && let Some(guest) = guest(&database.cluster, namespace)
-    {
-        let lane = format!("{namespace}/{}", observed.table.spec.storage_cluster());
-        turn = Some(context.guests.enter(lane).await);
-        Box::pin(enforce_quota(guest, &observed, &mut plan, database)).await;
-    }
+    let (plan, turn) = Box::pin(plan_within_quota(&observed, database, context)).await;
     let before = &observed.table;
-    let noted = match plan.step {
-        // Whoever finds the table later has to know that it is this object's.
-        TableStep::Restore(_) => match context.rest_of_pause(Table::KIND, &before.metadata) {
-            Some(rest) => return Ok(context.again(Some(rest))),
-            None => Some(note(before, status(before, &plan), context).await?),
-        },
-        // Once the new table exists, nothing else shows that one was lost.
-        TableStep::Create(_) if plan.lost_table.is_some() => {
-            Some(note(before, status(before, &plan), context).await?)
-        }
-        _ => None,
+    if matches!(plan.step, TableStep::Restore(_))
+        && let Some(rest) = context.rest_of_pause(Table::KIND, &before.metadata)
+    {
+        return Ok(context.again(Some(rest)));
+    }
+    let noted = match plan.is_noted() {
+        true => Some(note(before, status(before, &plan, context.now()), context).await?),
+        false => None,
     };
     let table = noted.as_ref().unwrap_or(before);
-    let about = table.object_ref(&());
     let outcome = do_step(&plan, table, database, context).await?;
     drop(turn);
-    match outcome {
-        Outcome::Done(events) => plan.events.extend(events),
-        Outcome::Created(created) => {
-            let note = format!("table {} is created", table.spec.table_name);
-            plan.events.push(EventDraft::normal("Created", note));
-            plan.service = Some(created);
-        }
-        Outcome::Restoring(found) => plan.service = found,
-        Outcome::Refused(error) => {
-            plan.events.clear();
-            let is_refused = matches!(error, ServiceError::Refused { .. });
-            if is_refused && !is_unfinished(before) {
-                // Nothing was begun, so a table that exists is not this object's.
-                plan.restore = None;
-            }
-            let (needs, now) = (plan.step.needs(), context.now());
-            let cluster = database.map(|database| &*database.cluster);
-            plan.health = refusal::health(&plan.health, &error, needs, cluster, now);
-            let pause = if noted.is_some() { refusal::pause(&plan.health) } else { LATER };
-            if noted.is_some() && is_refused {
-                context.pause(Table::KIND, &table.metadata, pause);
-            }
-            plan.again = Some(pause);
-        }
+    let is_refused = matches!(outcome, Outcome::Failed(ServiceError::Refused { .. }));
+    let cluster = database.map(|database| &*database.cluster);
+    let found = conclude(before, &plan, outcome, cluster, context.now());
+    if let Some(pause) = found.again.filter(|_| is_refused && plan.is_noted()) {
+        context.pause(Table::KIND, &table.metadata, pause);
     }
-    for event in &plan.events {
-        context.kubernetes.publish(&about, event).await;
+    for event in &found.events {
+        context.kubernetes.publish(&table.object_ref(&()), event).await;
     }
     if plan.step == TableStep::RemoveFinalizer {
         context.kubernetes.remove_finalizer(table, FINALIZER).await?;
         return Ok(Action::await_change());
     }
-    let mut status = status(before, &plan);
-    Box::pin(replication::table_replicas(table, &mut plan, &mut status, context)).await?;
-    await_grants(table, &mut plan, &mut status, context);
-    await_cache(&observed, &mut plan, context).await?;
-    report(table, status, &plan.health, context).await?;
-    Ok(next_check(table, &plan, context))
+    let found = Box::pin(replication::table_replicas(table, &plan, found, context)).await?;
+    let found = grants::wait(found, table, grants_health(table, context));
+    let found = Box::pin(await_cache(&observed, found, context)).await?;
+    let action = next_check(table, &found, context);
+    report(table, found.status, &found.health, context).await?;
+    Ok(action)
+}
+
+/// Returns the plan, without its step if that would exceed a guest's quota.
+///
+/// For a guest it also returns a permit. The caller holds it until the step is done, so that two Tables cannot take the same quota.
+async fn plan_within_quota<'a>(
+    observed: &TableObservation,
+    database: Option<&Database>,
+    context: &'a Context,
+) -> (TablePlan, Option<impl Send + 'a>) {
+    let plan = plan(observed);
+    let namespace = observed.table.metadata.namespace.as_deref().unwrap_or_default();
+    let host = database.and_then(|it| Some((it, guest(&it.cluster, namespace)?)));
+    let Some((database, guest)) = host else { return (plan, None) };
+    let lane = format!("{namespace}/{}", observed.table.spec.storage_cluster());
+    let turn = context.guests.enter(lane).await;
+    match quota_refusal(guest, observed, &plan, database).await {
+        Some(health) => (plan.withheld(health), Some(turn)),
+        None => (plan, Some(turn)),
+    }
 }
 
 async fn await_cache(
     observed: &TableObservation,
-    plan: &mut TablePlan,
+    found: TableReport,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<TableReport, ReconcileError> {
     let table = &observed.table;
-    if cache::may_wait(table, &plan.health, context.now()) {
-        let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
-        let caches = context.kubernetes.namespaced::<DaxCluster>(namespace);
-        let found = caches.get_opt(DEFAULT_STORAGE_CLUSTER).await?;
-        cache::wait(plan, found.as_ref(), observed.default_dax.as_ref());
+    if !cache::may_wait(table, &found.health, context.now()) {
+        return Ok(found);
     }
-    Ok(())
+    let namespace = table.metadata.namespace.as_deref().unwrap_or_default();
+    let caches = context.kubernetes.namespaced::<DaxCluster>(namespace);
+    let default = caches.get_opt(DEFAULT_STORAGE_CLUSTER).await?;
+    Ok(cache::wait(found, default.as_ref(), observed.default_dax.as_ref()))
 }
 
 async fn observe(
@@ -228,6 +215,7 @@ async fn observe(
 ) -> Result<TableObservation, ReconcileError> {
     let Surroundings { namespace_deletion_policy, cluster, default_dax, database } = surroundings;
     let objection = cluster.as_ref().ok().and_then(|cluster| objection(&table, cluster));
+    let lacks_data = cluster.as_ref().ok().and_then(|cluster| loss::not_restored(&table, cluster));
     let mut observed = TableObservation {
         cluster: match cluster {
             Ok(cluster) => cluster_state(cluster),
@@ -243,6 +231,7 @@ async fn observe(
         service: ServiceState::Unknown,
         restore: None,
         loss: None,
+        lacks_data,
         is_strict: cluster.as_ref().is_ok_and(|cluster| cluster.spec.is_strict()),
         global: None,
     };
@@ -326,14 +315,6 @@ fn older_sibling(table: &Table, others: &[&Table]) -> Option<String> {
         .next()
 }
 
-enum Outcome {
-    Done(Option<EventDraft>),
-    Created(Box<ServiceTable>),
-    /// The table, if the database shows it already.
-    Restoring(Option<Box<ServiceTable>>),
-    Refused(ServiceError),
-}
-
 async fn do_step(
     plan: &TablePlan,
     table: &Table,
@@ -344,7 +325,7 @@ async fn do_step(
     let service = database.map(|database| database.tables.as_ref());
     let refused = |result: Result<(), ServiceError>, event: Option<EventDraft>| match result {
         Ok(()) => Outcome::Done(event),
-        Err(error) => Outcome::Refused(error),
+        Err(error) => Outcome::Failed(error),
     };
     let silent = || ServiceError::Unreachable("the storage cluster is not available".to_owned());
     Ok(match &plan.step {
@@ -373,23 +354,23 @@ async fn do_step(
             Outcome::Done(None)
         }
         TableStep::Create(spec) => match service {
-            None => Outcome::Refused(silent()),
+            None => Outcome::Failed(silent()),
             Some(service) => match service.create(spec).await {
                 Ok(created) => Outcome::Created(Box::new(created)),
-                Err(error) => Outcome::Refused(error),
+                Err(error) => Outcome::Failed(error),
             },
         },
         TableStep::Restore(source) => match database {
-            None => Outcome::Refused(silent()),
+            None => Outcome::Failed(silent()),
             Some(database) => {
                 match table_restore::restore(source, &table.spec, database, context).await? {
                     Ok(found) => Outcome::Restoring(found.map(Box::new)),
-                    Err(error) => Outcome::Refused(error),
+                    Err(error) => Outcome::Failed(error),
                 }
             }
         },
         TableStep::Update { table_name, change } => match service {
-            None => Outcome::Refused(silent()),
+            None => Outcome::Failed(silent()),
             Some(service) => {
                 let note = format!("{} of table {table_name} is changed", change.field());
                 let event = EventDraft::normal("Updated", note);
@@ -401,7 +382,7 @@ async fn do_step(
             }
         },
         TableStep::Delete { table_name } => match service {
-            None => Outcome::Refused(silent()),
+            None => Outcome::Failed(silent()),
             Some(service) => refused(service.delete(table_name).await, None),
         },
     })
@@ -412,7 +393,7 @@ mod tests {
     use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 
     use super::*;
-    use crate::plan::table::tests::orders;
+    use crate::plan::testing::orders;
 
     fn table(name: &str, created: i64, table_name: &str) -> Table {
         let mut table = Table::new(name, orders());

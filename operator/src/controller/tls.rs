@@ -22,7 +22,7 @@ use crate::{
     plan::{
         Health,
         rollout::RolloutStep,
-        storage_cluster::{SOON, StorageObservation, StoragePlan},
+        storage_cluster::{Outcome, StorageObservation, StoragePlan},
         tls::{self, Bundle, Gate, PROPAGATION},
     },
     service::Endpoint,
@@ -184,17 +184,17 @@ fn bundle(secret: &Secret) -> Option<Bundle> {
     })
 }
 
-/// Puts the next stage into the status, if everything has followed the present one.
+/// Returns the next stage as reached, if everything has followed the present one.
 pub(super) async fn advance(
     observed: &StorageObservation,
-    plan: &mut StoragePlan,
+    plan: &StoragePlan,
     keys: &Keys,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'static>, ReconcileError> {
     let (cluster, names) = (&observed.object, StorageNames::of(&observed.object));
     let (gate, next) = tls::step(tls::stage(cluster), tls::target(cluster));
     if next == tls::stage(cluster) {
-        return Ok(());
+        return Ok(Outcome::AsPlanned);
     }
     let (available, reason) = (true, Reason::ChangingTls);
     let mut health =
@@ -233,13 +233,7 @@ pub(super) async fn advance(
             .is_none()
         }
     };
-    if is_open {
-        plan.status.tls = next.map(|stage| tls::status(stage, &names));
-    }
-    if plan.health == Health::Synced {
-        (plan.health, plan.again) = (health, Some(SOON));
-    }
-    Ok(())
+    Ok(Outcome::Tls { stage: if is_open { next } else { tls::stage(cluster) }, health })
 }
 
 /// Whether a pod of this cache may still use the other scheme.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     children::worker::trigger::{secrets, workload},
-    crd::{StorageCluster, Table, Trigger},
+    crd::{StorageCluster, Table, Trigger, trigger::TriggerStatus},
     names::WorkerNames,
     observe::GetNamed as _,
     plan::{
@@ -75,9 +75,9 @@ async fn converge(trigger: &Trigger, context: &Context) -> Result<Action, Reconc
     } else {
         Box::pin(run(&workers, table.as_ref())).await?
     };
-    let mut plan = plan(trigger, &observed, context.now());
-    plan.status.storage_cluster = cluster;
-    report(trigger, plan.status, &plan.health, context).await?;
+    let plan = plan(trigger, &observed, context.now());
+    let status = TriggerStatus { storage_cluster: cluster, ..plan.status };
+    report(trigger, status, &plan.health, context).await?;
     if let Some(event) = plan.event {
         context.kubernetes.publish(&trigger.object_ref(&()), &event).await;
     }

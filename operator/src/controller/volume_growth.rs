@@ -7,8 +7,8 @@ use crate::{
     names::StorageNames,
     observe,
     plan::{
-        Health, hibernation,
-        storage_cluster::{SOON, StoragePlan},
+        hibernation,
+        storage_cluster::Outcome,
         volume_growth::{
             can_orphan_pods, is_less, plan as plan_growth, reached, refused, way_back,
         },
@@ -21,15 +21,13 @@ pub(super) async fn grow_volumes(
     cluster: &StorageCluster,
     written: &StorageClusterSpec,
     standing: &Standing,
-    plan: &mut StoragePlan,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<Outcome<'static>, ReconcileError> {
     let (names, size) = (StorageNames::of(cluster), &cluster.spec.volume.size);
     let volumes = volumes(&standing.size, &names, context).await?;
     let reached = reached(&standing.sets, &volumes).unwrap_or(size);
-    plan.status.volume_size = Some(reached.to_owned());
     if hibernation::is_asked(cluster) || !is_less(reached, size) {
-        return Ok(());
+        return Ok(Outcome::Volumes { size: reached.to_owned(), growth: None });
     }
     let kubernetes = &context.kubernetes;
     let classes = observe::storage_classes(kubernetes).await?;
@@ -48,9 +46,5 @@ pub(super) async fn grow_volumes(
         Some(_) => {}
         None => growth.health.append(&way_back(written, reached)),
     }
-    if plan.health == Health::Synced {
-        plan.health = growth.health;
-        plan.again = Some(SOON);
-    }
-    Ok(())
+    Ok(Outcome::Volumes { size: reached.to_owned(), growth: Some(growth.health) })
 }

@@ -6,25 +6,25 @@ use k8s_openapi::api::{apps::v1::Deployment, core::v1::Secret};
 use kube::{ResourceExt as _, runtime::controller::Action};
 
 use super::{
-    Context, ReconcileError, access::grants::role_health, database::Database, report::Reported,
-    table::cluster_state,
+    Context, ReconcileError, access::grants::role_health, database::Database, guests,
+    report::Reported, table::cluster_state, tls,
 };
 use crate::{
     children::{
+        identity::guest_settings,
         owner,
-        worker::{self, SecretUse, Workload},
+        worker::{self, Workload},
     },
     crd::{Reason, StorageCluster},
     names::{STATE_TABLE, StorageNames, WORKER_OPS_PORT, WorkerNames},
-    observe::GetNamed as _,
-    observe::{self, AddressedPod},
+    observe::{self, AddressedPod, GetNamed as _},
     plan::{
         EventDraft, Health,
         dependent::waiting_for,
         storage_cluster::PodView,
         table::ClusterState,
         worker::{
-            Observation, admit, is_overdue, problem, recheck_after, rollout, starting,
+            Observation, SecretUse, admit, is_overdue, problem, recheck_after, rollout, starting,
             without_cluster,
         },
     },
@@ -99,7 +99,7 @@ impl<K: Reported> Workers<'_, K> {
             }
             Err(error) => (None, unreadable(&error)),
         };
-        let role = role_health(&names.namespace, object.meta(), context);
+        let role = role_health(&StorageNames::of(&cluster).namespace, object.meta(), context);
         if role != Some(Health::Synced) && !self.is_deployed().await? {
             return Ok(role
                 .unwrap_or_else(|| starting("the workers' role is being created"))
@@ -122,6 +122,11 @@ impl<K: Reported> Workers<'_, K> {
         cluster: &StorageCluster,
     ) -> Result<Health, ReconcileError> {
         let Self { object, names, context } = self;
+        if cluster.metadata.namespace.as_ref() != Some(&names.namespace) {
+            let authority = tls::authority(cluster, context).await?;
+            let settings = guest_settings(cluster, &names.namespace, authority.as_deref());
+            context.kubernetes.converge(&settings).await?;
+        }
         let children =
             worker::children(names, owner(*object).as_ref(), workload, cluster, &context.defaults);
         let live = context.kubernetes.converge_all(&children).await?;
@@ -135,7 +140,9 @@ impl<K: Reported> Workers<'_, K> {
     /// The state table of a storage cluster.
     pub(super) async fn local_state(&self, cluster: &str) -> Result<StateAccess, ReconcileError> {
         let Some(cluster) = self.cluster(cluster).await? else {
-            return Ok(StateAccess::Never(format!("StorageCluster {cluster} is gone")));
+            return Ok(StateAccess::Never(format!(
+                "StorageCluster {cluster} is gone, or admits this namespace no more"
+            )));
         };
         Ok(match self.connect(&cluster).await? {
             Ok(database) => StateAccess::Local(database.state(self.context)),
@@ -227,11 +234,8 @@ impl<K: Reported> Workers<'_, K> {
 
     /// A cluster that is being deleted counts as gone.
     pub(super) async fn cluster(&self, name: &str) -> kube::Result<Option<StorageCluster>> {
-        if StorageNames::of_host(name).is_some() {
-            return Ok(None);
-        }
-        let api = self.context.kubernetes.namespaced::<StorageCluster>(&self.names.namespace);
-        Ok(api.get_named(name).await?.filter(|it| it.metadata.deletion_timestamp.is_none()))
+        let found = guests::cluster(name, &self.names.namespace, self.context).await?;
+        Ok(found.filter(|it| it.metadata.deletion_timestamp.is_none()))
     }
 
     async fn connect(

@@ -7,9 +7,9 @@ use k8s_openapi::api::{
 
 use crate::{
     apply::Kubernetes,
-    children::storage::{CPU_REQUEST, LiveSet, PEERS, PLACEMENT, REPLICATION_LISTEN},
+    children::storage::{CPU_REQUEST, LIMITS_MEMORY, PEERS, PLACEMENT, REPLICATION_LISTEN},
     names::{DISPOSABLE_VOLUMES_ANNOTATION, RACK_LABEL, STORAGE_CLUSTER_LABEL, StorageNames},
-    plan::placement::Placement,
+    plan::{live_set::LiveSet, placement::Placement},
     size::Size,
 };
 
@@ -55,6 +55,17 @@ pub async fn placement(
     let maps = kubernetes.namespaced::<ConfigMap>(&names.namespace);
     let map = maps.get_opt(&names.storage()).await?;
     Ok(map.and_then(|map| serde_json::from_str(map.data?.get(PLACEMENT)?).ok()))
+}
+
+/// Whether the ConfigMap of a storage cluster says that its pods get a memory limit.
+///
+/// # Errors
+///
+/// Those of the API server.
+pub async fn limits_memory(kubernetes: &Kubernetes, names: &StorageNames) -> kube::Result<bool> {
+    let maps = kubernetes.namespaced::<ConfigMap>(&names.namespace);
+    let data = maps.get_opt(&names.storage()).await?.and_then(|map| map.data);
+    Ok(data.is_some_and(|data| data.contains_key(LIMITS_MEMORY)))
 }
 
 fn live_set(set: StatefulSet) -> Option<LiveSet> {

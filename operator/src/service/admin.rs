@@ -14,6 +14,7 @@ use stator_admin_api::{
 use stator_model::ErrorCode;
 
 use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClient};
+use crate::crd::storage_cluster::UnprotectedTables;
 use crate::plan::{
     backup::BackupCopy,
     lineage::{Folder, Origin, conclusion::Progress, search::Preview},
@@ -35,6 +36,7 @@ impl AdminService for AdminClient {
             let StoreStatus { backup_store: store } = read(&body)?;
             let mut view = ClusterView {
                 keys_in_doubt_until: keys_in_doubt_until(&store),
+                unprotected_tables: store.unprotected_tables,
                 store_problem: store.problem,
                 store_location: store.location,
                 store_warnings: (!store.is_unknown).then_some(store.warnings),
@@ -214,6 +216,7 @@ struct StoreState {
     keys_in_doubt_until_millis: Option<u64>,
     problem: Option<String>,
     location: Option<String>,
+    unprotected_tables: Option<UnprotectedTables>,
     warnings: Vec<String>,
 }
 
@@ -354,6 +357,7 @@ fn view(status: ClusterStatus) -> ClusterView {
         store_location: None,
         store_warnings: None,
         keys_in_doubt_until: None,
+        unprotected_tables: None,
     }
 }
 

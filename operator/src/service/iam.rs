@@ -44,24 +44,54 @@ pub async fn entities(iam: &dyn IamService, account: &str) -> Result<Entities, S
         for arn in texts(&listed, "Arn") {
             let entity = Entity::new(kind, arn.rsplit('/').next().unwrap_or_default());
             if entity.arn(account) == arn {
-                let settings = match kind {
-                    Kind::Policy => policy(iam, &entity, account).await?,
-                    _ => principal(iam, &entity).await?,
-                };
-                all.insert(entity, settings);
+                refresh(iam, &entity, account, &mut all).await?;
             }
         }
     }
     for arn in texts(&iam.call(&Call::new("ListOpenIDConnectProviders")).await?, "Arn") {
         let entity = Entity::new(Kind::Provider, arn.split_once('/').unwrap_or_default().1);
-        let answer = iam.call(&entity.call_by_arn("Get*", account)).await?;
-        let audiences = elements(&answer, "ClientIDList")
-            .into_iter()
-            .flat_map(|list| texts(list, "member"))
-            .collect();
-        all.insert(entity, Settings { audiences, owner: owner(&answer), ..Settings::default() });
+        refresh(iam, &entity, account, &mut all).await?;
     }
     Ok(all)
+}
+
+/// Reads one entity into `all`, or removes it if IAM has none of its name under the operator's path. Returns whether `all` has changed.
+///
+/// # Errors
+///
+/// [`ServiceError`], if any part cannot be read.
+pub async fn refresh(
+    iam: &dyn IamService,
+    entity: &Entity,
+    account: &str,
+    all: &mut Entities,
+) -> Result<bool, ServiceError> {
+    let found = match entity.kind {
+        Kind::Provider => provider(iam, entity, account).await.map(Some),
+        Kind::Policy => policy(iam, entity, account).await.map(Some),
+        Kind::Role | Kind::User => principal(iam, entity, account).await,
+    };
+    let found = match found {
+        Err(error) if error.is("NoSuchEntity") => None,
+        found => found?,
+    };
+    let has_changed = all.get(entity) != found.as_ref();
+    match found {
+        Some(settings) => all.insert(entity.clone(), settings),
+        None => all.remove(entity),
+    };
+    Ok(has_changed)
+}
+
+async fn provider(
+    iam: &dyn IamService,
+    entity: &Entity,
+    account: &str,
+) -> Result<Settings, ServiceError> {
+    let answer = iam.call(&entity.call_by_arn("Get*", account)).await?;
+    let lists = elements(&answer, "ClientIDList").into_iter();
+    let audiences = lists.flat_map(|list| texts(list, "member")).collect();
+    Ok(Settings { audiences, owner: owner(&answer), ..Settings::default() })
 }
 
 /// # Errors
@@ -96,8 +126,16 @@ async fn policy(
     Ok(settings)
 }
 
-async fn principal(iam: &dyn IamService, entity: &Entity) -> Result<Settings, ServiceError> {
+/// `None` if the name belongs to a role or user under another path.
+async fn principal(
+    iam: &dyn IamService,
+    entity: &Entity,
+    account: &str,
+) -> Result<Option<Settings>, ServiceError> {
     let answer = iam.call(&entity.call("Get*")).await?;
+    if required(&answer, "Arn")? != entity.arn(account) {
+        return Ok(None);
+    }
     let attached = pages(iam, entity.call("ListAttached*Policies")).await?;
     let mut settings = Settings {
         document: document(&answer, "AssumeRolePolicyDocument"),
@@ -122,7 +160,7 @@ async fn principal(iam: &dyn IamService, entity: &Entity) -> Result<Settings, Se
             });
         }
     }
-    Ok(settings)
+    Ok(Some(settings))
 }
 
 /// All pages, concatenated.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{ServiceError, signed::SignedClient};
 use crate::{
-    children::extend,
+    json::extend,
     plan::{
         table_changes::ServiceTable,
         table_scaling::{Capacity, Dimension, POLICY, ScalableTarget, ScalingCall, ScalingChange},

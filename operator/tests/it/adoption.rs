@@ -37,3 +37,25 @@ async fn a_table_is_written_down_from_what_there_is() {
     assert_eq!(world.condition(TABLE, "Ready")["status"], "True");
     assert!(world.api.event_reasons().contains(&"Adopted".to_owned()));
 }
+
+#[tokio::test]
+async fn adopt_creates_no_table_but_adopt_or_create_does() {
+    let world = World::new();
+    world.bring_up().await;
+    let spec = world.api.get(TABLE).unwrap()["spec"].clone();
+    world.api.remove(TABLE);
+    world.database.lose_tables();
+    let mut table = without_spec("orders");
+    table["spec"] = spec;
+    world.api.put(TABLE, table);
+    world.passes(2).await;
+    assert_eq!(
+        (world.ready(TABLE).0, world.database.table("orders")),
+        (json!("TableNotFound"), None)
+    );
+
+    let policy = json!({"services.k8s.aws/adoption-policy": "adopt-or-create"});
+    world.api.change(TABLE, json!({"metadata": {"annotations": policy}}));
+    world.passes(2).await;
+    assert_eq!(world.ready(TABLE).0, "Synced");
+}

@@ -72,6 +72,12 @@ impl FakeApi {
         self.state.lock().evict(pod, &eviction).0.is_success()
     }
 
+    /// Drops a field of a spec as a narrower schema does: without a new generation.
+    pub(crate) fn prune(&self, path: &str, field: &str) {
+        let mut state = self.state.lock();
+        state.objects.get_mut(path).unwrap()["spec"].as_object_mut().unwrap().remove(field);
+    }
+
     /// The object at a path.
     pub(crate) fn get(&self, path: &str) -> Option<Value> {
         self.state.lock().objects.get(path).cloned()
@@ -140,6 +146,9 @@ impl FakeApi {
         let broken = self.state.lock().broken.clone().filter(|(broken, _)| *broken == path);
         let (status, answer) = match broken {
             Some((_, status)) => failure(status, status.canonical_reason().unwrap()),
+            None if query.contains("dryRun=All") => {
+                self.state.lock().refused(&path).unwrap_or((StatusCode::OK, body))
+            }
             None => self.state.lock().handle(&parts.method, &path, &query, &body),
         };
         Response::builder()
@@ -151,6 +160,12 @@ impl FakeApi {
 }
 
 impl State {
+    /// Returns the answer to a write of `path`, if the test has such writes refused.
+    fn refused(&self, path: &str) -> Option<(StatusCode, Value)> {
+        let (_, words) = self.refusal.as_ref().filter(|(part, _)| path.contains(part))?;
+        Some(failure(StatusCode::FORBIDDEN, words))
+    }
+
     fn handle(
         &mut self,
         method: &Method,
@@ -163,10 +178,8 @@ impl State {
             return (StatusCode::CREATED, body.clone());
         }
         if *method != Method::GET {
-            if let Some((part, words)) = &self.refusal
-                && path.contains(part)
-            {
-                return failure(StatusCode::FORBIDDEN, words);
+            if let Some(refusal) = self.refused(path) {
+                return refusal;
             }
             if let Some(pod) = path.strip_suffix("/eviction") {
                 return self.evict(pod, body);

@@ -119,6 +119,7 @@ impl FakeDatabase {
             store_location: None,
             store_warnings: Some(Vec::new()),
             keys_in_doubt_until: None,
+            unprotected_tables: None,
         };
         self.state.lock().cluster = Some(cluster);
     }

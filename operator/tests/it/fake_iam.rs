@@ -24,6 +24,8 @@ pub(crate) struct State {
     pub(crate) refused: Vec<&'static str>,
     /// The quota of attached policies, if the storage nodes have an older one.
     pub(crate) attached_max: Option<usize>,
+    /// Whether each call lets other futures run, as one over a network does.
+    pub(crate) yields: bool,
 }
 
 const PREFIX: &str = "arn:aws:iam::000000000000:";
@@ -31,7 +33,11 @@ const PREFIX: &str = "arn:aws:iam::000000000000:";
 impl IamService for FakeIam {
     fn call<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Result<String, ServiceError>> {
         let answer = self.0.lock().answer(call);
-        Box::pin(async {
+        let yields = self.0.lock().yields;
+        Box::pin(async move {
+            if yields {
+                tokio::task::yield_now().await;
+            }
             answer.map_err(|code| ServiceError::Refused {
                 code: code.to_owned(),
                 message: String::new(),
@@ -85,7 +91,9 @@ impl State {
             .or_else(|| get("Url"))
             .unwrap();
         let name = name.rsplit('/').next().unwrap();
-        let found = all.find(|key| key.ends_with(&format!("/{name}"))).cloned();
+        let arn = get("PolicyArn").filter(|_| kind == Kind::Policy);
+        let has_arn = |key: &str| arn.as_ref().is_none_or(|arn| arn.ends_with(key));
+        let found = all.find(|key| key.ends_with(&format!("/{name}")) && has_arn(key)).cloned();
         match (call.action.replace(kind.word(), "*").as_str(), found) {
             ("Create*", Some(_)) => return Err("EntityAlreadyExists"),
             ("Create*", None) => {
@@ -93,6 +101,7 @@ impl State {
                     document: get("PolicyDocument").or_else(|| get("AssumeRolePolicyDocument")),
                     session_seconds: get("MaxSessionDuration"),
                     owner: get("Tags.member.1.Value"),
+                    boundary: get("PermissionsBoundary"),
                     audiences: get("ClientIDList.member.1").into_iter().collect(),
                     ..Settings::default()
                 };
@@ -115,6 +124,10 @@ impl State {
                     return Err("DeleteConflict");
                 }
                 self.entities.remove(&key);
+            }
+            ("Get*", Some(key)) => {
+                let arn = xml("Arn", [format!("{PREFIX}{key}")]);
+                return Ok(arn + &read("Get*", &self.entities[&key], call));
             }
             (action, Some(key)) => return self.with_entity(action, &key, call),
         }
@@ -178,6 +191,7 @@ fn read(action: &str, own: &Settings, call: &Call) -> String {
         "Get*" => [
             xml("AssumeRolePolicyDocument", encoded(own.document.as_ref())),
             xml("MaxSessionDuration", &own.session_seconds),
+            xml("PermissionsBoundaryArn", &own.boundary),
             xml("ClientIDList", [xml("member", &own.audiences)]),
             xml(
                 "member",

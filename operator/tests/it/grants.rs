@@ -20,16 +20,17 @@ fn long(number: usize) -> String {
 }
 
 impl World {
-    /// Applies a Table that the service account `web` may write.
-    fn apply_granted(&self, number: usize, name: &str) {
-        self.apply_at_level(number, name, "write");
+    /// Applies a Table that the service account `web` may write, and creates its table.
+    async fn apply_granted(&self, number: usize, name: &str) {
+        self.apply_at_level(number, name, "write").await;
     }
 
-    fn apply_at_level(&self, number: usize, name: &str, level: &str) {
+    async fn apply_at_level(&self, number: usize, name: &str, level: &str) {
         let mut spec = self.api.get(TABLE).unwrap()["spec"].clone();
         spec["tableName"] = json!(name);
         spec["stator"] = json!({"access": [{"serviceAccount": "web", "level": level}]});
         self.apply(&path(number), "Table", spec);
+        self.settled(&path(number)).await;
     }
 
     /// Creates the table of a Table, and returns the reason of its conditions.
@@ -76,7 +77,9 @@ impl World {
 async fn a_service_account_gets_and_loses_more_tables_than_its_inline_policies_hold() {
     let world = world().await;
     world.grant(Some("write")).await;
-    (0..30).for_each(|number| world.apply_granted(number, &long(number)));
+    for number in 0..30 {
+        world.apply_granted(number, &long(number)).await;
+    }
     world.access_pass().await;
     assert_eq!((world.allowed("GetItem").len(), world.allowed("PutItem").len()), (31, 31));
     assert_eq!(world.settled(&path(29)).await, "Synced");
@@ -108,7 +111,9 @@ async fn a_service_account_gets_and_loses_more_tables_than_its_inline_policies_h
 async fn a_service_account_gets_the_quota_of_tables_and_grants_beyond_its_policies_fail_alone() {
     let world = world().await;
     world.grant(Some("write")).await;
-    (0..2_600).for_each(|number| world.apply_granted(number, &long(number)));
+    for number in 0..2_600 {
+        world.apply_granted(number, &long(number)).await;
+    }
     world.access_pass().await;
     let before = world.allowed("PutItem");
     assert!(before.len() >= 2_500, "{}", before.len());
@@ -117,7 +122,7 @@ async fn a_service_account_gets_the_quota_of_tables_and_grants_beyond_its_polici
     assert_eq!(world.settled(&path(left_out)).await, "TooManyGrants");
 
     // Its name sorts before all others.
-    world.apply_granted(2_600, &"0".repeat(255));
+    world.apply_granted(2_600, &"0".repeat(255)).await;
     world.grant(None).await;
     let after = world.allowed("PutItem");
     assert_eq!(Vec::from_iter(before.difference(&after)), ["orders"]);
@@ -129,7 +134,9 @@ async fn grants_beyond_the_quota_of_older_nodes_fail_alone_and_hold_up_no_revoca
     let world = world().await;
     world.database.iam.0.lock().attached_max = Some(20);
     world.grant(Some("write")).await;
-    (0..200).for_each(|number| world.apply_granted(number, &long(number)));
+    for number in 0..200 {
+        world.apply_granted(number, &long(number)).await;
+    }
     world.access_pass().await;
     let before = world.allowed("PutItem");
     let left_out = (0..200).find(|number| !before.contains(&long(*number))).unwrap();
@@ -137,7 +144,7 @@ async fn grants_beyond_the_quota_of_older_nodes_fail_alone_and_hold_up_no_revoca
     assert_eq!(world.settled(&path(left_out)).await, "Refused");
 
     // Its name sorts before all others.
-    world.apply_granted(200, &"0".repeat(255));
+    world.apply_granted(200, &"0".repeat(255)).await;
     world.grant(None).await;
     let after = world.allowed("PutItem");
     assert_eq!(Vec::from_iter(before.difference(&after)), ["orders"]);
@@ -154,7 +161,9 @@ async fn only_the_level_undo_reads_history_and_a_lower_level_revokes_that() {
     let levels = ["read", "write", "undo"];
     // So many that the overflow policies have each level too.
     let level_of = |number: usize| levels[number % 3];
-    (0..30).for_each(|number| world.apply_at_level(number, &long(number), level_of(number)));
+    for number in 0..30 {
+        world.apply_at_level(number, &long(number), level_of(number)).await;
+    }
     for _ in 0..2 {
         world.access_pass().await;
     }
@@ -163,7 +172,9 @@ async fn only_the_level_undo_reads_history_and_a_lower_level_revokes_that() {
     assert_eq!((world.allowed("Scan").len(), world.allowed("PutItem").len()), (30, 20));
     assert_eq!(world.settled(&path(29)).await, "Synced");
 
-    (0..30).for_each(|number| world.apply_granted(number, &long(number)));
+    for number in 0..30 {
+        world.apply_granted(number, &long(number)).await;
+    }
     world.access_pass().await;
     assert_eq!(world.tables_with("stator-admin:ReadHistory"), BTreeSet::new());
 }
@@ -171,7 +182,9 @@ async fn only_the_level_undo_reads_history_and_a_lower_level_revokes_that() {
 #[tokio::test]
 async fn a_revocation_holds_while_iam_refuses_every_new_document() {
     let world = world().await;
-    (0..20).for_each(|number| world.apply_granted(number, &long(number)));
+    for number in 0..20 {
+        world.apply_granted(number, &long(number)).await;
+    }
     world.access_pass().await;
     assert_eq!(world.allowed("GetItem").len(), 20);
     world.refuse_in_iam(&["PutRolePolicy", "CreatePolicyVersion", "CreatePolicy"]);

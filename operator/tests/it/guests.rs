@@ -2,9 +2,9 @@
 
 use serde_json::{Value, from_value, json};
 use stator_operator::controller::{
-    access::reconcile_access, backup::reconcile_backup, rest_gateway::reconcile_gateway,
-    scheduled_backup::reconcile_scheduled_backup, table::reconcile_table,
-    trigger::reconcile_trigger,
+    access::reconcile_access, backup::reconcile_backup, global_table::reconcile_global_table,
+    rest_gateway::reconcile_gateway, scheduled_backup::reconcile_scheduled_backup,
+    table::reconcile_table, trigger::reconcile_trigger,
 };
 use stator_operator::crd::manifests;
 
@@ -13,11 +13,11 @@ use crate::{
     world::{BACKUPS, DAX, STORAGE, TABLE, World},
 };
 
-const HOST: &str = "shop/default";
+pub(crate) const HOST: &str = "shop/default";
 const BLOG_WEB: &str = "role/stator-operator/serviceaccount_@blog@web";
 
 /// A cluster with a backup store, which admits `blog` with these further settings.
-async fn shared(settings: Value) -> World {
+pub(crate) async fn shared(settings: Value) -> World {
     let world = world().await;
     world.api.change(STORAGE, json!({"spec": {"backup": {"destination": "s3://bucket"}}}));
     let guest = merged(json!({"namespace": "blog", "tablePrefix": "blog."}), settings);
@@ -36,12 +36,12 @@ fn merged(mut object: Value, more: Value) -> Value {
 }
 
 impl World {
-    async fn admit(&self, guests: Value) {
+    pub(crate) async fn admit(&self, guests: Value) {
         self.api.change(STORAGE, json!({"spec": {"guests": guests}}));
         self.passes(2).await;
     }
 
-    fn put_in(&self, namespace: &str, kind: &str, name: &str, spec: Value) -> String {
+    pub(crate) fn put_in(&self, namespace: &str, kind: &str, name: &str, spec: Value) -> String {
         let path = format!("{GROUP}/namespaces/{namespace}/{}s/{name}", kind.to_lowercase());
         let metadata = json!({"name": name, "namespace": namespace});
         let object = json!({"apiVersion": "stator.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec});
@@ -50,7 +50,7 @@ impl World {
     }
 
     /// Applies a Table in `namespace` for the host's cluster, and reconciles it.
-    async fn guest_table(&self, namespace: &str, name: &str, fields: Value) -> String {
+    pub(crate) async fn guest_table(&self, namespace: &str, name: &str, fields: Value) -> String {
         let own = json!({"tableName": name, "stator": {"storageCluster": HOST}});
         let spec = merged(merged(self.api.get(TABLE).unwrap()["spec"].clone(), own), fields);
         let path = self.put_in(namespace, "Table", name, spec);
@@ -59,7 +59,7 @@ impl World {
     }
 
     /// Reconciles an object a few times. Returns the reason of its conditions, unless it is gone.
-    async fn reconciled(&self, path: &str) -> Option<Value> {
+    pub(crate) async fn reconciled(&self, path: &str) -> Option<Value> {
         for _ in 0..3 {
             let (object, context) = (self.api.get(path)?, &self.context);
             match object["kind"].as_str().unwrap() {
@@ -67,6 +67,9 @@ impl World {
                     Box::pin(reconcile_table(&from_value(object).unwrap(), None, context)).await
                 }
                 "Backup" => Box::pin(reconcile_backup(&from_value(object).unwrap(), context)).await,
+                "GlobalTable" => {
+                    Box::pin(reconcile_global_table(&from_value(object).unwrap(), context)).await
+                }
                 "Trigger" => {
                     Box::pin(reconcile_trigger(&from_value(object).unwrap(), context)).await
                 }
@@ -117,6 +120,25 @@ async fn a_guest_creates_backs_up_restores_and_deletes_its_table() {
 }
 
 #[tokio::test]
+async fn a_guest_restores_its_lost_table_as_the_status_says() {
+    let world = shared(json!({})).await;
+    let posts = world.guest_table("blog", "blog.posts", json!({})).await;
+    let spec = json!({"backupName": "first", "tableName": "blog.posts"});
+    let backup = world.put_in("blog", "Backup", "first", spec);
+    world.reconciled(&backup).await;
+    world.api.remove(&backup);
+    world.database.lose_tables();
+    world.reconciled(&posts).await;
+    let remedy = world.condition(&posts, "DataLost")["message"].take();
+    let (_, arn) = remedy.as_str().unwrap().split_once("spec.stator.restore.backupARN: ").unwrap();
+    let (arn, _) = arn.split_once(';').unwrap();
+    let restore = json!({"stator": {"restore": {"backupARN": arn}}});
+    let copy = world.guest_table("blog", "blog.posts-restored", restore).await;
+    assert_eq!(world.ready(&copy).0, "Synced");
+    assert_eq!(world.database.restores(), [world.database.backups()[0].arn.clone()]);
+}
+
+#[tokio::test]
 async fn no_field_of_a_guests_table_reaches_anything_of_the_host() {
     let world = shared(json!({})).await;
     let restore = |source: Value| json!({"stator": {"restore": source}});
@@ -125,6 +147,7 @@ async fn no_field_of_a_guests_table_reaches_anything_of_the_host() {
         ("orders", grant(), "spec.tableName"),
         ("stator-consumers", json!({}), "spec.tableName"),
         ("blog.a", restore(json!({"sourceTableName": "orders"})), "sourceTableName"),
+        ("blog.a", restore(json!({"backupARN": "arn:blog.:table/orders/backup/1"})), "backupARN"),
         ("blog.a", restore(json!({"location": "s3://bucket/cluster-1/backups/1"})), "location"),
         (
             "blog.a",
@@ -204,22 +227,6 @@ async fn a_namespace_that_is_not_admitted_gets_nothing() {
 }
 
 #[tokio::test]
-async fn guests_have_neither_triggers_nor_gateways() {
-    let world = shared(json!({})).await;
-    let posts = world.guest_table("blog", "blog.posts", json!({})).await;
-    world.api.change(&posts, json!({"status": {"latestStreamARN": "arn"}}));
-    let trigger = json!({"table": "blog.posts", "target": {"http": {"url": "http://app"}}});
-    let gateway = json!({"roleArn": "arn", "routes": [{"path": "/p", "table": "blog.posts", "methods": ["GET"]}]});
-    for (kind, spec) in [("Trigger", trigger), ("RestGateway", gateway)] {
-        assert_eq!(
-            world.reconciled(&world.put_in("blog", kind, "x", spec)).await.unwrap(),
-            "NotAllowed"
-        );
-    }
-    assert_eq!(world.api.paths("/deployments/"), [""; 0]);
-}
-
-#[tokio::test]
 async fn a_guests_pods_get_a_role_of_their_own_until_the_guest_is_removed() {
     let world = shared(json!({})).await;
     let posts = world.guest_table("blog", "blog.posts", grant()).await;
@@ -248,11 +255,8 @@ async fn a_guests_pods_get_a_role_of_their_own_until_the_guest_is_removed() {
         assert!(patch.contains(part), "{part}: {patch}");
     }
     assert!(answer["warnings"].is_null() && !patch.contains(r#""secret""#), "{patch}");
-    for (name, value) in [("stator.dev/role", "admin"), ("stator.dev/dax-sidecar", "default")] {
-        let answer =
-            review(&world, "blog", json!({"stator.dev/identity": HOST, name: value})).await;
-        assert_eq!(answer["allowed"], false, "{name}");
-    }
+    let sidecar = json!({"stator.dev/identity": HOST, "stator.dev/dax-sidecar": "default"});
+    assert_eq!(review(&world, "blog", sidecar).await["allowed"], false);
 
     world.api.change(STORAGE, json!({"spec": {"guests": []}}));
     world.access_pass().await;
@@ -359,7 +363,7 @@ fn texts(schema: &Value, path: &str, all: &mut Vec<(String, Option<String>)>) {
     }
 }
 
-/// A new kind or field must get its check in `plan/guests.rs`, its test above, and its line in the list.
+/// A new kind or field must get its check in `plan/src/guests.rs`, its test above, and its line in the list.
 #[test]
 fn every_field_that_a_guest_can_use_was_checked_for_what_it_names() {
     let mut found = Vec::new();

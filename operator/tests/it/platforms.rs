@@ -306,11 +306,11 @@ async fn the_users_affinity_joins_the_operators_rules_and_never_replaces_them() 
 #[tokio::test]
 async fn with_default_limits_every_container_has_limits_that_cover_its_requests() {
     let mut world = World::new();
-    let limits = |world: &World, set| {
-        template(world, set)["spec"]["containers"][0]["resources"]["limits"].clone()
-    };
     world.bring_up().await;
-    assert_eq!([limits(&world, RACK_A), limits(&world, CACHE)], [Value::Null, Value::Null]);
+    assert_eq!(
+        [limits(&world, RACK_A), limits(&world, CACHE)],
+        [json!({"memory": "2048Mi"}), Value::Null]
+    );
     world.context.defaults.pods.default_limits = true;
     let resources = json!({"requests": {"cpu": 4, "memory": "3Gi"}, "limits": {"cpu": "5"}});
     world.api.change(STORAGE, json!({"spec": {"resources": resources}}));
@@ -329,4 +329,26 @@ async fn a_storage_pod_serves_on_until_its_service_has_dropped_it() {
     world.bring_up().await;
     let container = &template(&world, RACK_A)["spec"]["containers"][0];
     assert_eq!(container["lifecycle"]["preStop"]["sleep"]["seconds"], 5);
+}
+
+#[tokio::test]
+async fn a_new_cluster_has_a_memory_limit_and_one_of_an_earlier_release_keeps_none() {
+    let world = World::new();
+    world.apply(STORAGE, "StorageCluster", json!({"engine": {"cacheBytes": 4_u64 << 30}}));
+    world.bring_up().await;
+    assert_eq!(limits(&world, RACK_A), json!({"memory": "8896Mi"}));
+
+    remove_all(&world, SETS);
+    world.pass().await;
+    assert_eq!(limits(&world, RACK_A), json!({"memory": "8896Mi"}));
+
+    remove_all(&world, SETS);
+    let record = "/api/v1/namespaces/shop/configmaps/default-storage";
+    world.api.change(record, json!({"data": {"limitsMemory": null}}));
+    world.pass().await;
+    assert_eq!(limits(&world, RACK_A), Value::Null);
+}
+
+fn limits(world: &World, set: &str) -> Value {
+    template(world, set)["spec"]["containers"][0]["resources"]["limits"].clone()
 }

@@ -12,7 +12,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use serde_json::{Value, from_value, json};
-use stator_client::{Client, RetryPolicy, credentials::Credentials};
+use stator_client::{CallError, Client, RetryPolicy, credentials::Credentials};
 use stator_kit::{
     clock::{SystemWallClock, WallClock as _},
     http::{ClientOptions, HttpClient},
@@ -21,15 +21,20 @@ use stator_kit::{
 };
 use stator_launcher::Server;
 use stator_operator::{
+    children::secrets::KeyPair,
     controller::table::reconcile_table,
     service::{
         AdminService, BackupService, Clients, Endpoint, IamService, ServiceError, SignedClients,
-        StateService, TableService,
+        StateService, TableService, iam::entities,
     },
 };
 use tokio::time::{Instant, sleep};
 
-use crate::world::{STORAGE, TABLE, World};
+use crate::{
+    access::GROUP,
+    guest_identities::greedy,
+    world::{STORAGE, TABLE, World},
+};
 
 const CARTS: &str = "/apis/stator.dev/v1alpha1/namespaces/shop/tables/carts";
 const LIMIT: Duration = Duration::from_secs(180);
@@ -185,21 +190,27 @@ impl Namespace {
         ids
     }
 
+    async fn unprotected(&self) -> Value {
+        self.world.passes(1).await;
+        self.world.api.get(STORAGE).unwrap()["status"]["unprotectedTables"].take()
+    }
+
     fn location(&self) -> String {
         from_value(self.world.api.get(STORAGE).unwrap()["status"]["backupLocation"].clone())
             .unwrap()
     }
 
-    /// Waits until the store has both tables, and all orders so far.
-    async fn archive(&self) {
+    /// Waits until the store has all orders so far, and the `others`.
+    async fn archive(&self, others: &[&str]) {
         let now = jiff::Timestamp::try_from(SystemWallClock.now()).unwrap();
         let until = Instant::now() + LIMIT;
         loop {
             // An idle cluster archives only up to its last write.
             self.put("orders", "filler").await;
             let preview = self.admin.preview_restore(&self.location()).await.unwrap();
-            let time = |name| preview.tables.iter().find(|(it, _)| it == name).and_then(|it| it.1);
-            if time("orders") > Some(now) && time("carts").is_some() {
+            let time =
+                |name: &str| preview.tables.iter().find(|(it, _)| it == name).and_then(|it| it.1);
+            if time("orders") > Some(now) && others.iter().all(|name| time(name).is_some()) {
                 return;
             }
             assert!(Instant::now() < until, "{preview:?}");
@@ -234,8 +245,10 @@ async fn a_namespace_that_is_lost_twice_has_all_archived_items_and_damage_means_
     first.until(&all, "Synced").await;
     first.put("orders", "first").await;
     first.put("carts", "first").await;
+    assert_eq!(first.unprotected().await, json!({"count": 1, "names": ["carts"]}));
     first.call("CreateBackup", json!({"TableName": "carts", "BackupName": "nightly"})).await;
-    first.archive().await;
+    first.archive(&["carts"]).await;
+    assert_eq!(first.unprotected().await, json!({"count": 0}));
     let oldest = folder_of(&first);
     drop(first);
     let before = files(&oldest);
@@ -243,7 +256,7 @@ async fn a_namespace_that_is_lost_twice_has_all_archived_items_and_damage_means_
     let second = Box::pin(Namespace::apply(&root, "second")).await;
     second.until(&all, "Synced").await;
     second.put("orders", "second").await;
-    second.archive().await;
+    second.archive(&["carts"]).await;
     drop(second);
 
     let third = Box::pin(Namespace::apply(&root, "third")).await;
@@ -273,4 +286,99 @@ async fn a_namespace_that_is_lost_twice_has_all_archived_items_and_damage_means_
     assert_eq!(fourth.call("ListTables", json!({})).await["TableNames"], json!([]));
     drop(fourth);
     fs::remove_dir_all(root).unwrap();
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn after_a_loss_only_the_table_that_had_no_backup_waits() {
+    let root =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("scratch-{}", std::process::id()));
+    drop(fs::remove_dir_all(&root));
+    fs::create_dir_all(root.join("store")).unwrap();
+    let first = Box::pin(Namespace::apply(&root, "first")).await;
+    first.until(&[STORAGE, TABLE, CARTS], "Synced").await;
+    first.put("orders", "first").await;
+    first.archive(&[]).await;
+    drop(first);
+
+    let second = Box::pin(Namespace::apply(&root, "second")).await;
+    second.until(&[STORAGE, TABLE], "Synced").await;
+    second.until(&[CARTS], "TableLost").await;
+    assert_eq!(second.call("ListTables", json!({})).await["TableNames"], json!(["orders"]));
+    let (_, message) = second.world.ready(CARTS);
+    let (name, id) = message.rsplit(' ').next().unwrap().split_once('=').unwrap();
+    second.world.api.change(CARTS, json!({"metadata": {"annotations": {name: id}}}));
+    second.until(&[CARTS], "Synced").await;
+    assert_eq!(second.ids("orders").await, ["first"]);
+    drop(second);
+    fs::remove_dir_all(root).unwrap();
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --extended"]
+async fn the_key_of_a_guest_reaches_only_the_items_of_its_own_tables() {
+    let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("guest-{}", std::process::id()));
+    drop(fs::remove_dir_all(&root));
+    fs::create_dir_all(root.join("store")).unwrap();
+    let shop = Namespace::apply(&root, "only").await;
+    shop.until(&[STORAGE, TABLE], "Synced").await;
+    let world = &shop.world;
+    world.api.put(GROUP, json!({"metadata": {}, "resources": [{"name": "accesskeys"}]}));
+    world.admit(json!([{"namespace": "blog", "tablePrefix": "blog."}])).await;
+    let posts = world.guest_table("blog", "blog.posts", json!({})).await;
+    let (ci, until) = (world.put_in("blog", "AccessKey", "ci", greedy()), Instant::now() + LIMIT);
+    while [&posts, &ci].iter().any(|object| world.ready(object).0 != "Synced") {
+        assert!(Instant::now() < until, "{:?}", [&posts, &ci].map(|it| world.ready(it)));
+        world.reconciled(&posts).await;
+        world.access_pass().await;
+        sleep(Duration::from_millis(200)).await;
+    }
+    // A resource policy grants more than a boundary allows, unless the boundary denies it.
+    let orders = "arn:aws:dynamodb:us-east-1:000000000000:table/orders";
+    let user = "arn:aws:iam::000000000000:user/stator-operator/accesskey_@blog@ci";
+    let statement = json!({"Effect": "Allow", "Principal": {"AWS": user}, "Action": "dynamodb:GetItem", "Resource": orders});
+    let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+    shop.call("PutResourcePolicy", json!({"ResourceArn": orders, "Policy": policy})).await;
+
+    let secret = world.api.get("/api/v1/namespaces/blog/secrets/ci").unwrap();
+    let issued = KeyPair::from_secret(&from_value(secret).unwrap()).unwrap().access_key();
+    let guest = Client { credentials: Credentials::Key(issued), ..shop.client.clone() };
+    let call = async |operation, request: Value| {
+        guest.call(operation, request.to_string().into_bytes()).await
+    };
+    let item = json!({"customerId": {"S": "1"}, "orderId": {"S": "1"}});
+    call("PutItem", json!({"TableName": "blog.posts", "Item": item})).await.unwrap();
+    call("Scan", json!({"TableName": "blog.posts"})).await.unwrap();
+    let own = orders.replace("orders", "blog.posts");
+    let create = json!({
+        "TableName": "blog.new", "BillingMode": "PAY_PER_REQUEST",
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+    });
+    for (operation, request) in [
+        ("GetItem", json!({"TableName": "orders", "Key": item})),
+        ("PutItem", json!({"TableName": "orders", "Item": item})),
+        ("ListTables", json!({})),
+        ("CreateTable", create),
+        ("UpdateTable", json!({"TableName": "blog.posts", "DeletionProtectionEnabled": true})),
+        ("DeleteTable", json!({"TableName": "blog.posts"})),
+        ("CreateBackup", json!({"TableName": "blog.posts", "BackupName": "mine"})),
+        ("PutResourcePolicy", json!({"ResourceArn": own, "Policy": policy.replace(orders, &own)})),
+    ] {
+        let answer = call(operation, request).await;
+        let is_denied = matches!(&answer, Err(CallError::Refused(error)) if format!("{error:?}").contains("AccessDenied"));
+        assert!(is_denied, "{operation}: {answer:?}");
+    }
+
+    world.admit(json!([])).await;
+    world.access_pass().await;
+    call("Scan", json!({"TableName": "blog.posts"})).await.unwrap_err();
+    let iam = world.context.clients.iam(
+        &Endpoint { url: String::new(), authority: None },
+        "us-east-1",
+        key(),
+    );
+    assert_eq!(entities(iam.as_ref(), "000000000000").await.unwrap(), BTreeMap::new());
+    drop(shop);
+    fs::remove_dir_all(&root).unwrap();
 }

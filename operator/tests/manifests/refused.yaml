@@ -624,7 +624,7 @@ kind: Table
 metadata:
   name: restore-from-two
   annotations:
-    stator.dev/expected: "exactly one of backup, location and sourceTableName must be given"
+    stator.dev/expected: "exactly one of backup, backupARN, location and sourceTableName must be given"
 spec:
   tableName: restored
   attributeDefinitions:
@@ -775,3 +775,13 @@ metadata:
     stator.dev/expected: "exactly one of role and roleArn"
 spec:
   routes: [{path: /orders, table: orders, methods: [GET]}]
+---
+apiVersion: stator.dev/v1alpha1
+kind: AccessKey
+metadata:
+  name: guest-with-policy
+  annotations:
+    stator.dev/expected: "not allowed for a guest; use inlinePolicies"
+spec:
+  policies: ["arn:aws:iam::000000000000:policy/admin"]
+  stator: {storageCluster: shop/default}

@@ -33,6 +33,7 @@ mod declared;
 mod endpoints;
 mod faults;
 mod global_tables;
+mod guests;
 mod installation;
 mod kubectl;
 mod lifecycle;

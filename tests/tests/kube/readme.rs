@@ -14,6 +14,9 @@ use super::machine::Machine;
 
 const README: &str = include_str!("../../../README.md");
 const LIMIT: Duration = Duration::from_secs(420);
+/// Hits pause whenever the cache's progress mark is a second late, which happens on a saturated machine.
+/// Each run writes the item again, so a cache that does not store a write has no hit in any run.
+const POD_RUNS_MAX: usize = 4;
 
 /// Returns the code blocks in this language.
 fn blocks(language: &str) -> Vec<&'static str> {
@@ -50,17 +53,12 @@ fn the_readme_works_as_written_on_one_node() {
             let image = object["spec"]["containers"][0]["image"].as_str().unwrap();
             Machine::required().pack_and_load(&images::aws_cli(&python(), image).unwrap());
         }
-        apply(manifest);
         if kind == "Pod" {
-            wait_for(&name, LIMIT, || {
-                (get(&[&name])["status"]["phase"] == "Succeeded").then_some(())
-            });
-            assert!(!get(&[&name]).to_string().contains("AWS_SECRET_ACCESS_KEY"));
-            let answer: Value = serde_json::from_str(&run(&mut kubectl(&["logs", &name]))).unwrap();
-            assert_eq!(answer["Item"]["id"]["S"], "o-1", "{answer}");
-            assert_eq!(answer["ConsumedCapacity"]["CapacityUnits"], 0.0, "no cache hit: {answer}");
+            let has_hit = (0..POD_RUNS_MAX).any(|_| reads_from_the_cache(manifest, &name));
+            assert!(has_hit, "no cache hit");
             kill_the_primary(&commands);
         } else {
+            apply(manifest);
             await_ready(&name);
         }
         eprintln!("{name} is done");
@@ -76,6 +74,18 @@ fn the_readme_works_as_written_on_one_node() {
 
     a_cluster_that_waits_for_machines_can_be_corrected();
     uninstall();
+}
+
+/// Runs the pod that writes an item and reads it. Returns whether the read was a cache hit.
+fn reads_from_the_cache(manifest: &str, name: &str) -> bool {
+    run(&mut kubectl(&["delete", name, "--ignore-not-found"]));
+    apply(manifest);
+    wait_for(name, LIMIT, || (get(&[name])["status"]["phase"] == "Succeeded").then_some(()));
+    assert!(!get(&[name]).to_string().contains("AWS_SECRET_ACCESS_KEY"));
+    let answer: Value = serde_json::from_str(&run(&mut kubectl(&["logs", name]))).unwrap();
+    assert_eq!(answer["Item"]["id"]["S"], "o-1", "{answer}");
+    eprintln!("{name} has read {answer}");
+    answer["ConsumedCapacity"]["CapacityUnits"] == 0.0
 }
 
 fn kill_the_primary(commands: &str) {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::installation::{example, turn};
+use super::installation::{example, healthy, turn};
 use super::kubectl::{get, kubectl, run, try_apply, try_run, wait_condition, wait_for};
+use super::sidecar::{pod, registered};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// An annotation of each manifest tells what the refusal must name.
@@ -121,6 +122,58 @@ fn what_cannot_be_changed_is_refused_and_the_message_says_why() {
     let orders = "table/orders";
     fixed(orders, r#"{"tableName": "others"}"#, "tableName");
     fixed(orders, r#"{"stator": {"storageCluster": "other"}}"#, "storageCluster");
+    let mut keys = get(&[orders])["spec"]["attributeDefinitions"].take();
+    keys[0]["attributeType"] = json!("N");
+    fixed(orders, &json!({"attributeDefinitions": keys}).to_string(), "type of a key attribute");
+}
+
+/// Returns the warnings of a server-side dry run.
+fn warnings(arguments: &[&str]) -> String {
+    let output = kubectl(arguments).arg("--dry-run=server").output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{said}");
+    said
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn an_annotation_without_effect_and_a_sidecar_with_the_root_key_get_a_warning() {
+    let _turn = turn();
+    registered();
+    let on_table = |annotation| warnings(&["annotate", "ddb/orders", annotation]);
+    assert_eq!(on_table("services.k8s.aws/read-only=true"), "");
+    assert!(on_table("services.k8s.aws/region=x").contains("region has no effect on a Table"));
+    assert!(on_table("stator.dev/paused=true").contains("paused has no effect on a Table"));
+    let on_pod = |annotations: Value| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), pod("typo", &annotations).to_string()).unwrap();
+        warnings(&["create", "--filename", file.path().to_str().unwrap()])
+    };
+    assert!(
+        on_pod(json!({"stator.dev/identiy": "default"})).contains("identiy has no effect on a Pod")
+    );
+    assert!(on_pod(json!({"stator.dev/dax-sidecar": "default"})).contains("gets the root key"));
+    let typo =
+        r#"{"spec": {"template": {"metadata": {"annotations": {"stator.dev/identiy": "x"}}}}}"#;
+    let on_template = warnings(&["patch", "statefulset/default-dax", "--patch", typo]);
+    assert!(on_template.contains("identiy has no effect on a Pod"), "{on_template}");
+}
+
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn a_protected_cluster_cannot_be_deleted() {
+    let _turn = turn();
+    let protect = |value: &str| {
+        let patch = format!(r#"{{"spec": {{"deletionProtectionEnabled": {value}}}}}"#);
+        run(&mut kubectl(&["patch", "ddbcluster/default", "--type=merge", "--patch", &patch]));
+    };
+    let delete = || try_run(&mut kubectl(&["delete", "ddbcluster/default", "--dry-run=server"]));
+    protect("true");
+    let refusal = delete();
+    protect("null");
+    assert!(refusal.unwrap_err().contains("deletionProtectionEnabled"));
+    delete().unwrap();
+    healthy();
 }
 
 /// The cluster hibernates, so its volumes do not grow, as with a driver that cannot do it.

@@ -69,7 +69,24 @@ async fn the_chart_of_the_last_release_is_upgraded_and_rolled_back_under_writes(
     assert_eq!(cluster["spec"]["podAntiAffinityType"], "auto");
     assert!(has_claims("default"));
 
+    protect(Some(true));
     caches_without_claims_serve_through_a_rollback();
+    wait_condition("storagecluster/default", "FieldsPruned", READY_LIMIT);
+    protect(Some(true));
+    assert_eq!(reason(&get(&["storagecluster/default"]), "FieldsPruned"), None);
+    protect(None);
+}
+
+/// Sets a field that the schema of the last release lacks, and waits until the operator has recorded that.
+fn protect(is_protected: Option<bool>) {
+    let patch = json!({"spec": {"deletionProtectionEnabled": is_protected}}).to_string();
+    run(&mut kubectl(&["patch", "storagecluster/default", "--type=merge", "--patch", &patch]));
+    wait_for("the record of newer fields", READY_LIMIT, || {
+        let cluster = get(&["storagecluster/default"]);
+        let is_recorded = cluster["metadata"]["annotations"]["stator.dev/newer-fields"].is_string();
+        (is_recorded == is_protected.is_some() && is_settled(&["storagecluster/default"]))
+            .then_some(())
+    });
 }
 
 /// The API server refuses the claim template that the operator of 0.5 wants to add, so the StatefulSet stays as it is.

@@ -13,7 +13,7 @@ const CLI: &str = "cli/stator/src";
 
 /// The crates whose top-level modules still form cycles. The test fails for a listed crate without one, so the list only shrinks.
 const WITH_CYCLES: &str = "cli/gateway dax-proxy dax-proxy/cluster dax-proxy/upstream libs/exchange libs/iam libs/kit libs/model \
-    libs/object-store libs/policy operator storage-node/api storage-node/group storage-node/harness storage-node/keys \
+    libs/object-store libs/policy operator/plan storage-node/api storage-node/group storage-node/harness storage-node/keys \
     storage-node/replication storage-node/rooms/archive storage-node/rooms/backups storage-node/rooms/global \
     storage-node/rooms/indexes storage-node/rooms/items storage-node/rooms/tables storage-node/rpc storage-node/table \
     tests/workloads tools/xtask";

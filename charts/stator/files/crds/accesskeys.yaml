@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: AccessKey
     plural: accesskeys
+    shortNames:
+    - ddbkey
     singular: accesskey
   scope: Namespaced
   versions:
@@ -91,13 +93,16 @@ spec:
                 description: Where the key is valid.
                 properties:
                   storageCluster:
-                    description: "The `StorageCluster` of this namespace. Absent: `default`."
-                    maxLength: 40
+                    description: "The `StorageCluster`: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Absent: `default`."
+                    maxLength: 104
                     minLength: 1
-                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    pattern: ^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?/)?[a-z]([-a-z0-9]{0,38}[a-z0-9])?$
                     type: string
                 type: object
             type: object
+            x-kubernetes-validations:
+            - message: "policies, policyRefs and permissionsBoundary: not allowed for a guest; use inlinePolicies"
+              rule: "!(has(self.stator) && has(self.stator.storageCluster) && self.stator.storageCluster.contains('/')) || !(has(self.policies) || has(self.policyRefs) || has(self.permissionsBoundary))"
           status:
             default:
               observedGeneration: -1

@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: DaxCluster
     plural: daxclusters
+    shortNames:
+    - dax
     singular: daxcluster
   scope: Namespaced
   versions:
@@ -445,8 +447,8 @@ spec:
               coherent:
                 default: false
                 description: |-
-                  Follow the streams of tables, so that the cache drops an item within a second after another program has changed it. Tables
-                  without a stream are cached as usual.
+                  Show writes that bypass the cache within a second. Stator reports those of every table; with another upstream, a table needs
+                  a stream. A table has no hits while its changes are not known, as when the database has no leader.
                 type: boolean
               env:
                 description: Further environment variables, as in a container. They override other variables, but not the flags that the operator sets.
@@ -465,8 +467,8 @@ spec:
                 type: string
               freshQueries:
                 description: |-
-                  Let a Query of a table or a local index see every write that was acknowledged through the cache. A miss then costs a strongly
-                  consistent read. Absent: false.
+                  Let a Query of a table or a local index, and a Scan of a table, see every write that was acknowledged through the cache. A miss
+                  then costs a strongly consistent read. Absent: false.
                 type: boolean
               image:
                 description: "Image of the cache nodes. Absent: the image of the operator's version."
@@ -479,10 +481,9 @@ spec:
                 - Never
                 type: string
               itemTTL:
-                default: 5m
                 description: |-
                   How long the cache may serve an item after it was read or written through the cache: a number and ms, s, m or h. Sidecars
-                  take the time for their own cache.
+                  take the time for their own cache. Absent: 5m, but no limit on the nodes of a coherent cache in front of Stator.
                 pattern: ^[0-9]{1,9}(ms|s|m|h)$
                 type: string
               logFilter:
@@ -543,10 +544,9 @@ spec:
                 description: Priority class of the pods.
                 type: string
               queryTTL:
-                default: 5m
                 description: |-
                   How long the cache may serve a result of Query or Scan: a number and ms, s, m or h. Sidecars take the time for their own
-                  cache.
+                  cache. Absent: as for `itemTTL`.
                 pattern: ^[0-9]{1,9}(ms|s|m|h)$
                 type: string
               replicas:
@@ -572,8 +572,11 @@ spec:
                     description: Annotations of the Service, such as those that make a load balancer internal.
                     type: object
                   trafficDistribution:
-                    description: "`PreferClose` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.31. Absent: to any node."
+                    description: |-
+                      `PreferSameZone` sends clients to the nodes of their own zone, if one is ready. It needs Kubernetes 1.34, and its older name
+                      `PreferClose` needs 1.31. Absent: to any node.
                     enum:
+                    - PreferSameZone
                     - PreferClose
                     type: string
                   type:
@@ -656,6 +659,13 @@ spec:
                     minLength: 1
                     pattern: ^[a-z0-9-]+$
                     type: string
+                  serviceAccountName:
+                    description: |-
+                      Service account of the cache nodes, to which a cloud gives a role at that endpoint. The nodes use the role if there is no
+                      `credentialsSecretName`.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                   storageCluster:
                     description: A `StorageCluster` of the same namespace.
                     maxLength: 40
@@ -666,8 +676,10 @@ spec:
                 x-kubernetes-validations:
                 - message: exactly one of storageCluster and endpoint must be given
                   rule: has(self.storageCluster) != has(self.endpoint)
-                - message: endpoint also needs region, credentialsSecretName and callersSecretName
-                  rule: "!has(self.endpoint) || (has(self.region) && has(self.credentialsSecretName) && has(self.callersSecretName))"
+                - message: endpoint also needs region, callersSecretName, and credentialsSecretName or serviceAccountName
+                  rule: "!has(self.endpoint) || (has(self.region) && (has(self.credentialsSecretName) || has(self.serviceAccountName)) && has(self.callersSecretName))"
+                - message: "serviceAccountName needs endpoint: a storage cluster gives its cache a key"
+                  rule: has(self.endpoint) || !has(self.serviceAccountName)
               volume:
                 description: |-
                   A claim for each cache node, for the attribute lists of DAX clients. Cannot be added or changed. Absent: a new cache keeps the
@@ -786,7 +798,7 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: "spec.volume cannot be added: claim templates are immutable"
           rule: "!has(self.spec.volume) || has(oldSelf.spec.volume)"
-        - message: "spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the stream has reported as changed"
+        - message: "spec.coherent needs fillConsistency strong: an eventual read could bring back an item that the upstream has reported as changed"
           rule: "!self.spec.coherent || self.spec.fillConsistency == 'strong'"
     served: true
     storage: true

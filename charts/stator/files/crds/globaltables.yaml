@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: GlobalTable
     plural: globaltables
+    shortNames:
+    - ddbglobal
     singular: globaltable
   scope: Namespaced
   versions:
@@ -99,6 +101,7 @@ spec:
                               - S
                               - "N"
                               - B
+                              maxLength: 1
                               type: string
                           required:
                           - attributeName
@@ -579,6 +582,11 @@ spec:
                                 maxLength: 253
                                 minLength: 1
                                 type: string
+                              backupARN:
+                                description: The ARN of a backup in the same storage cluster. It needs no `Backup` object, and its table may be deleted.
+                                maxLength: 1024
+                                pattern: ^arn:[^/\s]+/[^/\s]+/backup/[^/\s]+$
+                                type: string
                               location:
                                 description: |-
                                   URL of a folder with a backup, such as `status.stator.location` of a `Backup`, or of the folder with a table's changes. The
@@ -599,11 +607,11 @@ spec:
                                 type: string
                             type: object
                             x-kubernetes-validations:
-                            - message: "restore: exactly one of backup, location and sourceTableName must be given"
-                              rule: "[has(self.backup), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1"
+                            - message: "restore: exactly one of backup, backupARN, location and sourceTableName must be given"
+                              rule: "[has(self.backup), has(self.backupARN), has(self.location), has(self.sourceTableName)].filter(f, f).size() == 1"
                             - fieldPath: .restoreDateTime
                               message: "restoreDateTime: a backup is a single point in time; use sourceTableName, or the location of a table's changes"
-                              rule: "!(has(self.backup) && has(self.restoreDateTime))"
+                              rule: "!((has(self.backup) || has(self.backupARN)) && has(self.restoreDateTime))"
                           storageCluster:
                             description: |-
                               The `StorageCluster` that holds the table: `NAME` in this namespace, or `NAMESPACE/NAME` as its guest. Cannot be changed.

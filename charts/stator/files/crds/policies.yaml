@@ -1,4 +1,4 @@
-# Generated from operator/src/crd by `cargo run --bin crdgen`. Do not edit.
+# Generated from operator/resources/src/crd by `cargo run --bin crdgen`. Do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +14,8 @@ spec:
     - stator
     kind: Policy
     plural: policies
+    shortNames:
+    - ddbpolicy
     singular: policy
   scope: Namespaced
   versions:

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim};
 
-use super::{DaxError, storage_cluster_name};
+use super::DaxError;
 use crate::crd::{DaxCluster, storage_cluster::Volume};
 
 /// The size of a claim that the spec does not describe.
@@ -31,7 +31,7 @@ impl ListStore {
         set: Option<&StatefulSet>,
         has_claims: bool,
     ) -> Result<Self, DaxError> {
-        let (spec, has_table) = (&cluster.spec, storage_cluster_name(cluster).is_some());
+        let (spec, has_table) = (&cluster.spec, cluster.storage_cluster_name().is_some());
         let claims =
             |template| Self::Claims(spec.volume.clone().unwrap_or_else(|| volume(template)));
         let Some(set) = set else {

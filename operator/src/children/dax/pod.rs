@@ -3,17 +3,18 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    DaxError, ListStore, ResolvedUpstream, image,
-    settings::{bytes, millis},
+    DaxError, ListStore, ResolvedUpstream, image, service_account,
+    settings::{DEFAULT_TTL, bytes, millis},
     tls_secret,
 };
 use crate::{
     children::{
-        TERMINATION_MESSAGES, container_security_context, extend, limits::with_limits,
+        TERMINATION_MESSAGES, container_security_context, limits::with_limits,
         pod_security_context, probes, security, with_requests,
     },
     crd::DaxCluster,
     defaults::Defaults,
+    json::extend,
     names::{
         CACHE_CONTAINER, DAX_CLUSTER_LABEL, DAX_OPS_PORT, DAX_PEER_PORT, DAX_PORT, DAX_TLS_PORT,
         DaxNames, LIST_TABLE,
@@ -30,7 +31,7 @@ pub(super) fn pod(
     let names = DaxNames::of(cluster);
     let mut pod = json!({
         // The service account may hold the Lease.
-        "serviceAccountName": names.lease(),
+        "serviceAccountName": service_account(cluster),
         "automountServiceAccountToken": true,
         "topologySpreadConstraints": spread(&names),
         "enableServiceLinks": false,
@@ -123,8 +124,18 @@ fn arguments(
         "--credentials-file=/etc/stator/callers/credentials.json".to_owned(),
         "--data-dir=/data".to_owned(),
         format!("--cache-size-bytes={memory_bytes}"),
-        format!("--item-ttl-millis={}", millis("itemTTL", &spec.item_ttl)?),
-        format!("--query-ttl-millis={}", millis("queryTTL", &spec.query_ttl)?),
+    ];
+    for (flag, field, text) in [
+        ("--item-ttl-millis", "itemTTL", &spec.item_ttl),
+        ("--query-ttl-millis", "queryTTL", &spec.query_ttl),
+    ] {
+        // Without the flag, a coherent cache chooses the TTL by what its upstream offers.
+        let default = (!spec.coherent).then_some(DEFAULT_TTL);
+        if let Some(text) = text.as_deref().or(default) {
+            arguments.push(format!("{flag}={}", millis(field, text)?));
+        }
+    }
+    arguments.extend([
         format!("--fill-consistency={}", spec.fill_consistency),
         format!("--listen={}", defaults.pods.listen(DAX_PORT)),
         format!("--tls-listen={}", defaults.pods.listen(DAX_TLS_PORT)),
@@ -137,7 +148,7 @@ fn arguments(
         // By then every kube node has taken the pod out of its Services, and every native client has asked for the nodes of
         // the cluster, which it does every four seconds.
         "--lame-duck-millis=10000".to_owned(),
-    ];
+    ]);
     if spec.coherent {
         arguments.push("--coherent".to_owned());
     }
@@ -149,13 +160,13 @@ fn arguments(
 
 fn environment(cluster: &DaxCluster, upstream: &ResolvedUpstream, lists: &ListStore) -> Vec<Value> {
     let field = |name: &str, path: &str| json!({"name": name, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}});
-    let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": upstream.key_secret, "key": name}}});
-    let mut environment = vec![
-        key("AWS_ACCESS_KEY_ID"),
-        key("AWS_SECRET_ACCESS_KEY"),
-        field("STATOR_NODE_NAME", "metadata.name"),
-        field("STATOR_ADVERTISE", "status.podIP"),
-    ];
+    let mut environment = Vec::new();
+    if let Some(secret) = &upstream.key_secret {
+        let key = |name: &str| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": name}}});
+        environment.extend([key("AWS_ACCESS_KEY_ID"), key("AWS_SECRET_ACCESS_KEY")]);
+    }
+    environment.push(field("STATOR_NODE_NAME", "metadata.name"));
+    environment.push(field("STATOR_ADVERTISE", "status.podIP"));
     if let Some(filter) = &cluster.spec.log_filter {
         environment.push(json!({"name": "STATOR_LOG_FILTER", "value": filter}));
     }

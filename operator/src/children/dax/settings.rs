@@ -5,6 +5,9 @@ use serde_json::{Map, Value, json};
 use super::{DaxError, ResolvedUpstream};
 use crate::{crd::DaxCluster, diff::quantity};
 
+/// The TTL of items and pages in DAX.
+pub(super) const DEFAULT_TTL: &str = "5m";
+
 /// The content of the ConfigMap from which a sidecar takes its environment.
 ///
 /// A sidecar caches items and pages of its own and refuses some requests itself. So it needs the cluster's times to live, or
@@ -21,6 +24,7 @@ pub(super) fn of_sidecars(
         ("STATOR_ITEM_TTL_MILLIS", "itemTTL", &spec.item_ttl),
         ("STATOR_QUERY_TTL_MILLIS", "queryTTL", &spec.query_ttl),
     ] {
+        let text = text.as_deref().unwrap_or(DEFAULT_TTL);
         data.insert(name.to_owned(), json!(millis(field, text)?.to_string()));
     }
     if let Some(wording) = &upstream.wording {

@@ -57,7 +57,7 @@ fn any_endpoint_can_be_the_upstream() {
         region: Some("eu-west-1".to_owned()),
         credentials_secret_name: Some("key".to_owned()),
         callers_secret_name: Some("callers".to_owned()),
-        storage_cluster: None,
+        ..Upstream::default()
     });
     let upstream = resolve(&dax, None).unwrap();
     let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
@@ -94,6 +94,50 @@ fn the_coherent_mode_is_a_flag() {
         let args = container["args"].as_array().unwrap();
         assert_eq!(args.contains(&json!("--coherent")), coherent);
     }
+}
+
+#[test]
+fn only_a_coherent_cache_without_a_ttl_in_its_spec_gets_no_ttl() {
+    let ttl_flags = |spec| {
+        let mut dax = dax("default");
+        dax.spec = spec;
+        let upstream = resolve(&dax, Some(&storage("default"))).unwrap();
+        let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
+        let set = children.iter().find(|child| child.kind == "StatefulSet").unwrap();
+        let args = set.body["spec"]["template"]["spec"]["containers"][0]["args"].as_array();
+        let args = args.unwrap().iter().map(|it| it.as_str().unwrap().to_owned());
+        Vec::from_iter(args.filter(|it| it.contains("-ttl-")))
+    };
+    let spec = |value| serde_json::from_value(value).unwrap();
+    assert!(ttl_flags(Defaults::default().dax_cluster.spec).is_empty());
+    assert_eq!(
+        ttl_flags(spec(json!({"coherent": true, "queryTTL": "1s"}))),
+        ["--query-ttl-millis=1000"]
+    );
+    assert_eq!(
+        ttl_flags(spec(json!({}))),
+        ["--item-ttl-millis=300000", "--query-ttl-millis=300000"]
+    );
+}
+
+#[test]
+fn a_cache_with_a_role_runs_under_the_users_service_account_and_has_no_key() {
+    let mut dax = dax("amazon");
+    dax.spec.upstream = Some(Upstream {
+        endpoint: Some("https://dynamodb.eu-west-1.amazonaws.com".to_owned()),
+        region: Some("eu-west-1".to_owned()),
+        service_account_name: Some("with-role".to_owned()),
+        callers_secret_name: Some("callers".to_owned()),
+        ..Upstream::default()
+    });
+    let upstream = resolve(&dax, None).unwrap();
+    let children = children(&dax, &upstream, &ListStore::Table, &Defaults::default()).unwrap();
+    let body = |kind| &children.iter().find(|child| child.kind == kind).unwrap().body;
+    let pod = &body("StatefulSet")["spec"]["template"]["spec"];
+    assert_eq!(pod["serviceAccountName"], "with-role");
+    assert!(!pod["containers"][0]["env"].to_string().contains("AWS_"));
+    let holders = body("RoleBinding")["subjects"].as_array().unwrap();
+    assert!(holders.iter().any(|subject| subject["name"] == "with-role"));
 }
 
 #[test]

@@ -21,8 +21,8 @@ pub struct ResolvedUpstream {
     pub account_id: Option<String>,
     /// The storage cluster's `spec.wording`.
     pub wording: Option<String>,
-    /// Secret with the access key for the endpoint.
-    pub key_secret: String,
+    /// Secret with the access key for the endpoint. Without one, the nodes use the role of their service account.
+    pub key_secret: Option<String>,
     /// Secret with the list of callers that the cache accepts.
     pub callers_secret: String,
     /// Whether the storage cluster hibernates. The cache then has no pods either.
@@ -53,16 +53,8 @@ pub enum DaxError {
     },
 }
 
-/// The storage cluster behind the cache, unless another endpoint is.
-pub fn storage_cluster_name(cluster: &DaxCluster) -> Option<String> {
-    match &cluster.spec.upstream {
-        None => Some(cluster.metadata.name.clone().unwrap_or_default()),
-        Some(upstream) => upstream.storage_cluster.clone(),
-    }
-}
-
 /// Gathers what it takes to use the endpoint behind the cache. `storage` is the storage cluster that
-/// [`storage_cluster_name`] names.
+/// [`DaxCluster::storage_cluster_name`] names.
 ///
 /// # Errors
 ///
@@ -71,7 +63,7 @@ pub fn resolve(
     cluster: &DaxCluster,
     storage: Option<&StorageCluster>,
 ) -> Result<ResolvedUpstream, DaxError> {
-    if let Some(name) = storage_cluster_name(cluster) {
+    if let Some(name) = cluster.storage_cluster_name() {
         let storage = storage.ok_or_else(|| DaxError::NoStorageCluster(name.clone()))?;
         let names = StorageNames::of(storage);
         return Ok(ResolvedUpstream {
@@ -80,7 +72,7 @@ pub fn resolve(
             region: storage.spec.region.clone(),
             account_id: Some(storage.spec.account_id.clone()),
             wording: storage.spec.wording.clone(),
-            key_secret: names.dax_secret(),
+            key_secret: Some(names.dax_secret()),
             callers_secret: names.credentials_secret(),
             is_hibernating: hibernation::of_dependent(storage).is_some(),
             guests: admitted(storage).map(|guest| guest.namespace.clone()).collect(),
@@ -96,7 +88,7 @@ pub fn resolve(
         account_id: None,
         authority_secret: None,
         wording: None,
-        key_secret: need("upstream.credentialsSecretName", upstream.credentials_secret_name)?,
+        key_secret: upstream.credentials_secret_name,
         callers_secret: need("upstream.callersSecretName", upstream.callers_secret_name)?,
         is_hibernating: false,
         guests: Vec::new(),

@@ -123,8 +123,8 @@ fn annotations_say_which_cluster_key_memory_and_authority() {
 #[test]
 fn a_sidecar_has_the_wording_and_the_times_to_live_of_its_cluster() {
     let (mut cluster, mut storage) = (dax("big"), storage("big"));
-    cluster.spec.item_ttl = "10s".to_owned();
-    cluster.spec.query_ttl = "0s".to_owned();
+    cluster.spec.item_ttl = Some("10s".to_owned());
+    cluster.spec.query_ttl = Some("0s".to_owned());
     storage.spec.wording = Some("classic".to_owned());
     let upstream = dax::resolve(&cluster, Some(&storage)).unwrap();
     let children =

@@ -2,7 +2,7 @@
 
 use crate::{
     crd::storage_cluster::Rack,
-    plan::{placement::Placement, spread::Spread},
+    plan::{live_set::LiveSet, placement::Placement, spread::Spread},
     size::Size,
 };
 
@@ -22,37 +22,12 @@ pub struct Standing {
     pub omits_replication_port: bool,
     /// The same for the variable with the CPU request and for the pause before a stop, which templates up to release 0.4 lack.
     pub omits_cpu_request: bool,
+    /// Whether the pods get a memory limit if the spec has none. Clusters that were created before release 0.6 do not.
+    pub limits_memory: bool,
     /// `None`: the pods of a rack only prefer to share a zone.
     pub placement: Option<Placement>,
     /// What `podAntiAffinityType: auto` means here. `None` with any other value.
     pub spread: Option<Spread>,
-}
-
-/// The parts of a rack's StatefulSet that matter here.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LiveSet {
-    /// The name of the rack.
-    pub rack: String,
-    /// The number of pods that the StatefulSet asks for.
-    pub replicas: i32,
-    /// Where the rack runs, if its spec has said so.
-    pub zone: Option<String>,
-    /// The size of the volume that a new pod gets.
-    pub volume_size: Option<String>,
-    /// The image of the storage node in the template.
-    pub image: Option<String>,
-    /// Whether the template has the Cluster Autoscaler's annotation.
-    pub has_disposable_volumes: bool,
-    /// Whether the template has the port for replication between Regions.
-    pub has_replication_port: bool,
-    /// Whether the template has the variable with the CPU request.
-    pub has_cpu_request: bool,
-    /// The argument `--peers` in the template.
-    pub peers_argument: Option<String>,
-    /// The StatefulSet controller has not observed this set yet, and may be about to adopt pods.
-    pub is_new: bool,
-    /// Whether the StatefulSet is being deleted.
-    pub is_terminating: bool,
 }
 
 /// The nodes that a cluster has now. `listed` are those in its ConfigMap, and `served` those with which it last served. `wanted` are those
@@ -92,6 +67,7 @@ impl Standing {
         Self {
             size,
             omits_cpu_request,
+            limits_memory: false,
             sets,
             peers_argument,
             omits_replication_port,

@@ -1,5 +1,7 @@
 use super::*;
-use crate::{children::tests::check_fields, crd::StorageClusterSpec, size::Size};
+use crate::{
+    children::tests::check_fields, crd::StorageClusterSpec, plan::live_set::LiveSet, size::Size,
+};
 
 fn cluster(name: &str) -> StorageCluster {
     let mut cluster = StorageCluster::new(name, StorageClusterSpec::default());

@@ -1,13 +1,14 @@
 //! Translates a `Migration` into the command `stator migrate run`.
 
-use super::{
-    Delivery, Duty, SecretUse, Workload, cluster_authority, cluster_variables, secret_folder,
-};
+use super::{Duty, Workload, cluster_authority, cluster_variables, secret_folder};
 use crate::{
     children::secrets::{ACCESS_KEY_ID, SECRET_ACCESS_KEY},
     crd::{Migration, StorageCluster},
     names::{PUBLIC_ROOTS_FILE, WorkerNames},
-    plan::{tls, worker::migration::Remote},
+    plan::{
+        tls,
+        worker::{Delivery, SecretUse, migration::Remote},
+    },
 };
 
 const TLS_VOLUME: &str = "remote-tls";

@@ -2,9 +2,9 @@ use super::*;
 use crate::{
     children::tests::check_fields,
     names::STORAGE_CLUSTER_LABEL,
-    plan::worker::{
-        migration::remote,
-        tests::{migration_with, trigger_with},
+    plan::{
+        testing::{migration_with, trigger_with},
+        worker::migration::remote,
     },
 };
 

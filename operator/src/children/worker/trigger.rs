@@ -3,10 +3,11 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{Delivery, Duty, SecretUse, Workload, cluster_variables, secret_folder};
+use super::{Duty, Workload, cluster_variables, secret_folder};
 use crate::{
     crd::{StorageCluster, Trigger},
     names::WorkerNames,
+    plan::worker::{Delivery, SecretUse},
 };
 
 /// The fields of the spec that are not part of the event source mapping.

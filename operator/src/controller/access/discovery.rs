@@ -34,24 +34,49 @@ pub(in crate::controller) async fn installed(context: &Context) -> kube::Result<
     Ok(resources.filter_map(|resource| Some(resource.get("name")?.as_str()?.to_owned())).collect())
 }
 
-/// A kind without a CRD has no objects. One that an older ClusterRole hides is an error only if the namespace uses access control.
+/// Returns the objects of a namespace, with the needs of its workers.
 pub(super) async fn objects(
     namespace: &str,
     is_used: bool,
     context: &Context,
 ) -> kube::Result<Objects> {
+    let Listed { mut objects, triggers, migrations } =
+        list(namespace, is_used, &installed(context).await?, context).await?;
+    let triggers = triggers.iter().filter_map(|it| WorkerAccess::of_trigger(it, &objects.tables));
+    objects.workers =
+        triggers.chain(migrations.iter().filter_map(WorkerAccess::of_migration)).collect();
+    Ok(objects)
+}
+
+/// The objects of a namespace as the API server has them.
+#[derive(Default)]
+pub(super) struct Listed {
+    /// Without workers.
+    pub(super) objects: Objects,
+    pub(super) triggers: Vec<Trigger>,
+    migrations: Vec<Migration>,
+}
+
+/// Lists the Tables, and the kinds of `plurals`. A kind that an older ClusterRole hides is an error only if the namespace uses access
+/// control.
+pub(super) async fn list(
+    namespace: &str,
+    is_used: bool,
+    plurals: &[String],
+    context: &Context,
+) -> kube::Result<Listed> {
     let kubernetes = &context.kubernetes;
-    let mut objects =
-        Objects { tables: kubernetes.list(namespace, None).await?, ..Objects::default() };
+    let mut all = Listed::default();
+    let Listed { objects, triggers, migrations } = &mut all;
+    objects.tables = kubernetes.list(namespace, None).await?;
     let is_used = is_used || objects.tables.iter().any(Table::uses_grants);
-    let (mut triggers, mut migrations) = (Vec::<Trigger>::new(), Vec::<Migration>::new());
-    for plural in installed(context).await? {
+    for plural in plurals {
         let listed = match plural.as_str() {
             "roles" => kubernetes.list(namespace, None).await.map(|all| objects.roles = all),
             "policies" => kubernetes.list(namespace, None).await.map(|all| objects.policies = all),
             "accesskeys" => kubernetes.list(namespace, None).await.map(|all| objects.keys = all),
-            "triggers" => kubernetes.list(namespace, None).await.map(|all| triggers = all),
-            "migrations" => kubernetes.list(namespace, None).await.map(|all| migrations = all),
+            "triggers" => kubernetes.list(namespace, None).await.map(|all| *triggers = all),
+            "migrations" => kubernetes.list(namespace, None).await.map(|all| *migrations = all),
             _ => Ok(()),
         };
         match listed {
@@ -59,10 +84,7 @@ pub(super) async fn objects(
             listed => listed?,
         }
     }
-    let triggers = triggers.iter().filter_map(|it| WorkerAccess::of_trigger(it, &objects.tables));
-    objects.workers =
-        triggers.chain(migrations.iter().filter_map(WorkerAccess::of_migration)).collect();
-    Ok(objects)
+    Ok(all)
 }
 
 async fn get(path: &str, context: &Context) -> kube::Result<Value> {

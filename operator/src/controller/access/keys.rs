@@ -58,6 +58,9 @@ pub(super) async fn converge(
     if !plan.issue {
         return Ok((published.map(|published| published.id), plan.health));
     }
+    // A quota may refuse the Secret. Without this check, every reconcile would create a key and delete the last one.
+    let blank = KeyPair { id: String::new(), secret: String::new() };
+    kubernetes.dry_run(&access_key_secret(object, &blank)).await.map_err(apply_failed)?;
     let key = create_key(iam, &user).await.map_err(|error| call_failed(&error))?;
     kubernetes.converge(&access_key_secret(object, &key)).await.map_err(apply_failed)?;
     kubernetes

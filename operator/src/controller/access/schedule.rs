@@ -8,14 +8,15 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use kube::{
-    api::ApiResource,
+    ResourceExt as _,
+    api::{ApiResource, DynamicObject},
     runtime::watcher::{Event, watcher},
 };
 use parking_lot::Mutex;
 use stator_kit::task::TaskOwner;
 use tokio::time::{Instant, sleep};
 
-use super::{discovery::installed, pods, reconcile_watched_access};
+use super::{discovery::installed, grants, note_edit, pods, reconcile_watched_access};
 use crate::{
     client::watch_config,
     controller::{Context, ReconcileError, Scope, lanes::PER_LANE},
@@ -67,6 +68,7 @@ async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, c
             let api = scope.dynamic_api(context.kubernetes.client(), kind);
             let mut events = watcher(api, watch_config()).boxed();
             while let Some(Ok(event)) = events.next().await {
+                let is_deleted = matches!(event, Event::Delete(_));
                 let (Event::Apply(object) | Event::InitApply(object) | Event::Delete(object)) =
                     event
                 else {
@@ -74,22 +76,19 @@ async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, c
                     context.rests.access.wake(None);
                     continue;
                 };
-                let mut namespace = object.metadata.namespace.unwrap_or_default();
-                // The reconcile of the host's namespace plans the grants of its guests.
-                let reference = object.data.pointer("/spec/stator/storageCluster");
-                if let Some(host) = reference.and_then(|it| StorageNames::of_host(it.as_str()?))
-                    && scopes.iter().any(|scope| scope.contains(&host.namespace))
-                {
-                    namespace = host.namespace;
-                }
-                if kind.kind != "Table"
-                    || object.data.pointer("/spec/stator/access").is_some()
-                    || object.data.pointer("/status/stator/hasGrants").is_some()
-                    || context.access.lock().contains_key(&namespace)
-                {
+                let is_edited = is_deleted || has_new_generation(&object);
+                for namespace in concerned(kind, &object, scopes, context) {
                     // Also the cache: a guest's namespace may be new, and lack the settings of sidecars.
                     context.rests.wake(Some(&namespace));
-                    due.lock().insert(namespace, Instant::now());
+                    if is_edited {
+                        note_edit(&namespace, context);
+                    }
+                    // The earliest change counts, so that further ones cannot put the reconcile off.
+                    let now = Instant::now();
+                    due.lock()
+                        .entry(namespace)
+                        .and_modify(|time| *time = now.min(*time))
+                        .or_insert(now);
                 }
             }
             context.rests.access.wake(None);
@@ -97,6 +96,42 @@ async fn watch(kind: &ApiResource, scope: &Scope, scopes: &[Scope], due: &Due, c
         }
         sleep(LATER).await;
     }
+}
+
+/// Returns the namespaces whose reconciles read this object.
+fn concerned(
+    kind: &ApiResource,
+    object: &DynamicObject,
+    scopes: &[Scope],
+    context: &Context,
+) -> Vec<String> {
+    let own = object.metadata.namespace.clone().unwrap_or_default();
+    // A Trigger names only its Table, so its controller notes the cluster.
+    let field = if kind.kind == "Trigger" {
+        "/status/storageCluster"
+    } else {
+        "/spec/stator/storageCluster"
+    };
+    let host = object.data.pointer(field).and_then(|it| StorageNames::of_host(it.as_str()?));
+    // The reconcile of the host's namespace plans the identities of its guests.
+    let host =
+        host.map(|it| it.namespace).filter(|it| scopes.iter().any(|scope| scope.contains(it)));
+    if kind.kind != "Table" {
+        // An edit may have taken the object out of another host's cluster.
+        let former = grants::holders(&kind.kind, &own, &object.name_any(), context);
+        return [own].into_iter().chain(host).chain(former).collect();
+    }
+    let namespace = host.unwrap_or(own);
+    let has_grants = object.data.pointer("/spec/stator/access").is_some()
+        || object.data.pointer("/status/stator/hasGrants").is_some()
+        || context.access.lock().contains_key(&namespace);
+    Vec::from_iter(has_grants.then_some(namespace))
+}
+
+/// Whether the spec has changed since the status was written. A deletion that waits for a finalizer raises the generation too.
+fn has_new_generation(object: &DynamicObject) -> bool {
+    let observed = object.data.pointer("/status/observedGeneration");
+    observed.and_then(serde_json::Value::as_i64) != object.metadata.generation
 }
 
 async fn work(due: &Due, context: &Context) {

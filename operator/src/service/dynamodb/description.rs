@@ -410,7 +410,7 @@ mod tests {
 
     use super::super::requests::create_request;
     use super::*;
-    use crate::plan::table::tests::{orders, orders_in_service};
+    use crate::plan::testing::{orders, orders_in_service};
 
     #[test]
     fn a_description_is_read() {

@@ -287,7 +287,7 @@ fn on_demand(units: &OnDemandThroughput) -> Value {
 mod tests {
     use super::*;
     use crate::crd::table::StreamSpecification;
-    use crate::plan::table::tests::orders;
+    use crate::plan::testing::orders;
 
     #[test]
     fn a_spec_becomes_a_request_without_what_it_does_not_say() {

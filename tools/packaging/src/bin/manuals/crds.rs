@@ -24,7 +24,7 @@ pub(crate) fn resources() -> Result<Vec<Resource>> {
 }
 
 pub(crate) fn page(resources: &[Resource]) -> String {
-    let mut page = head("Custom resources", "operator/src/crd");
+    let mut page = head("Custom resources", "operator/resources/src/crd");
     page.push_str(
         "A required field is required only if its parent is present.\n\
          `[]` stands for each entry of a list.\n\
