@@ -71,10 +71,10 @@ impl Replica {
 
     /// Whether the replica's data may be read. Ask again after a read: it counts only if the data was readable to its end.
     ///
-    /// A replica that is behind leaves reads to the others. Without a leader it cannot catch up,
-    /// and no other replica may be within reach, so it serves what it has.
+    /// A replica that is behind leaves reads to the others, also during an election. Once it hears no leader, it cannot
+    /// catch up and no other replica may be within reach, so it serves what it has.
     pub fn is_readable(&self) -> bool {
-        self.is_in_service() && !(self.is_behind() && self.leader().is_some())
+        self.is_in_service() && !(self.is_behind() && self.handle.is_in_contact())
     }
 
     /// Whether the replica has whole data and takes new entries, whatever its lag.

@@ -186,6 +186,12 @@ impl GroupHandle {
         (is_known && !self.inner.gate.is_closed()).then_some(leader)
     }
 
+    /// Whether this node leads, or has lately heard a leader. Unlike [`GroupHandle::leader`], this lasts through a change of leader.
+    #[must_use]
+    pub fn is_in_contact(&self) -> bool {
+        self.inner.progress.hears_leader(self.inner.silence_max) || self.leader().is_some()
+    }
+
     /// Whether the group has a leader who can decide. If that is this node, a majority must have followed it lately.
     #[must_use]
     pub fn is_led(&self) -> bool {

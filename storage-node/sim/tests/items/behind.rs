@@ -182,6 +182,34 @@ fn a_node_that_is_behind_answers_whichever_peers_it_loses() {
 }
 
 #[test]
+fn a_replica_that_is_behind_serves_no_read_between_two_leaders() {
+    simulate(async {
+        let rig = Rig::start().await;
+        rig.leave_behind().await;
+        rig.reconnect().await;
+        let group = GROUPS[0];
+        let late = rig.late().cluster.groups.get(group).unwrap();
+        let leader = usize::from(rig.replica(1, group).leadership().is_some());
+        let successor = rig.nodes.nodes[1 - leader].cluster.node_id();
+        // The successor then needs the vote of the late node.
+        rig.nodes.cut_calls(1 - leader, leader, true);
+        let leader = rig.replica(leader, group);
+        let watch = async {
+            let mut has_lacked_leader = false;
+            while late.replica.leader() != Some(successor) {
+                has_lacked_leader |= late.replica.leader().is_none();
+                assert!(late.replica.is_behind() && !late.replica.is_readable());
+                sleep(Duration::from_millis(1)).await;
+            }
+            has_lacked_leader
+        };
+        let (has_lacked_leader, _) = tokio::join!(watch, leader.transfer_leader(successor));
+        assert!(has_lacked_leader, "the replica has not seen the election");
+        rig.nodes.stop().await;
+    });
+}
+
+#[test]
 fn busy_replicas_keep_serving_also_after_a_handover() {
     simulate(async {
         let rig = Rig::start().await;
