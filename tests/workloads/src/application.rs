@@ -10,19 +10,19 @@ use crate::applications::Share;
 use crate::applications::counter::Counter;
 use crate::applications::documents::Documents;
 use crate::applications::jobs::Jobs;
+use crate::applications::loader::Loader;
 use crate::applications::orders::Orders;
+use crate::applications::replay::Replay;
 use crate::applications::series::Series;
 use crate::applications::sessions::{Sessions, enable_ttl};
+use crate::applications::single_table::SingleTable;
 use crate::applications::transfers::Bank;
-use crate::caller::{Caller, Scan, Totals};
+use crate::caller::{BATCH_WRITES, Caller, Scan, Totals};
 use crate::endpoint::{Deadline, Endpoint, Failure, require};
 use crate::item::{Item, Key};
 use crate::mapper::Mapper;
-use crate::request::{Operation, Source, Write};
+use crate::request::{INDEX, OVERLOADED_INDEXES, Operation, Source, Write};
 use crate::stream::StreamReader;
-
-/// The most writes in a BatchWriteItem.
-const BATCH_WRITES: usize = 25;
 
 /// A kind of application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,11 +41,24 @@ pub enum Workload {
     Documents,
     /// Time series whose old tables are dropped.
     Series,
+    /// A bulk load in full batches.
+    Loader,
+    /// Consumers that read a stream from its beginning again and again.
+    Replay,
+    /// A single-table design with five global indexes.
+    SingleTable,
 }
 
 impl Workload {
     /// Every workload.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 10] = {
+        let [a, b, c, d, e, f, g] = Self::EVERYDAY;
+        [a, b, c, d, e, f, g, Self::Loader, Self::Replay, Self::SingleTable]
+    };
+
+    /// The workloads of everyday applications. The others make one request cost as much as possible, and a replay needs a stream
+    /// that is never trimmed.
+    pub const EVERYDAY: [Self; 7] = [
         Self::Sessions,
         Self::Jobs,
         Self::Orders,
@@ -66,13 +79,29 @@ impl Workload {
             Self::Transfers => "transfers",
             Self::Documents => "documents",
             Self::Series => "series",
+            Self::Loader => "loader",
+            Self::Replay => "replay",
+            Self::SingleTable => "single-table",
         }
+    }
+
+    /// Returns the names of its table's global indexes. Each has all items.
+    pub(crate) fn indexes(self) -> &'static [&'static str] {
+        match self {
+            Self::Orders => &[INDEX],
+            Self::SingleTable => &OVERLOADED_INDEXES,
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn has_stream(self) -> bool {
+        matches!(self, Self::Orders | Self::Replay)
     }
 
     pub(crate) fn mapper(self) -> Mapper {
         match self {
-            Self::Sessions | Self::Documents | Self::Series => Mapper::PynamoDb,
-            Self::Jobs | Self::Orders => Mapper::Dynamoose,
+            Self::Sessions | Self::Documents | Self::Series | Self::Loader => Mapper::PynamoDb,
+            Self::Jobs | Self::Orders | Self::Replay | Self::SingleTable => Mapper::Dynamoose,
             Self::Counter | Self::Transfers => Mapper::JavaEnhanced,
         }
     }
@@ -103,6 +132,8 @@ impl Settings {
             Workload::Transfers => (4, 0),
             Workload::Documents => (10, 100_000),
             Workload::Series => (500, 200),
+            Workload::Loader => (100, 4_000),
+            Workload::SingleTable => (40, 300),
             _ => (40, 1_000),
         };
         Self { workload, seed, clients: 2, items, item_bytes, ttl_seconds: 30 }
@@ -134,6 +165,9 @@ enum Role {
     Transfers(Arc<Bank>),
     Documents(Documents),
     Series(Series),
+    Loader(Loader),
+    Replay(Replay),
+    SingleTable(SingleTable),
 }
 
 impl Client {
@@ -155,6 +189,9 @@ impl Client {
             Role::Transfers(role) => role.step(caller, endpoint).await,
             Role::Documents(role) => role.step(caller, endpoint).await,
             Role::Series(role) => role.step(caller, endpoint).await,
+            Role::Loader(role) => role.step(caller, endpoint).await,
+            Role::Replay(role) => role.step(caller, endpoint).await,
+            Role::SingleTable(role) => role.step(caller, endpoint).await,
         }
     }
 
@@ -178,6 +215,16 @@ impl Application {
         let mut caller = new_caller(clients);
         let share = Share { table: table.clone(), items: (items / clients).max(1), item_bytes };
         let (counter, bank) = (Arc::new(Counter::new(&table)), Arc::new(Bank::new(&table, items)));
+        let mut reader = None;
+        // The clients of a time series create their own tables.
+        if workload != Workload::Series {
+            let description = caller.create_table(endpoint, &table).await?;
+            reader = workload
+                .has_stream()
+                .then(|| StreamReader::new(&table, &description))
+                .transpose()?;
+        }
+        let new_reader = || reader.clone().expect("the table has a stream");
         let role = |_| match workload {
             Workload::Sessions => Role::Sessions(Sessions::new(share.clone(), ttl_seconds)),
             Workload::Jobs => Role::Jobs(Jobs::new(share.clone())),
@@ -186,19 +233,16 @@ impl Application {
             Workload::Transfers => Role::Transfers(Arc::clone(&bank)),
             Workload::Documents => Role::Documents(Documents::new(share.clone())),
             Workload::Series => Role::Series(Series::new(share.clone())),
+            Workload::Loader => Role::Loader(Loader::new(share.clone())),
+            Workload::Replay => Role::Replay(Replay::new(share.clone(), new_reader())),
+            Workload::SingleTable => Role::SingleTable(SingleTable(share.clone())),
         };
         let mut roles: Vec<_> = (0..clients).map(role).collect();
-        // The clients of a time series create their own tables.
-        if workload != Workload::Series {
-            let description = caller.create_table(endpoint, &table).await?;
-            match workload {
-                Workload::Sessions => enable_ttl(&mut caller, endpoint, &table).await?,
-                Workload::Transfers => bank.open_accounts(&mut caller, endpoint).await?,
-                Workload::Orders => {
-                    roles.push(Role::StreamReader(StreamReader::new(&table, &description)?));
-                }
-                _ => {}
-            }
+        match workload {
+            Workload::Sessions => enable_ttl(&mut caller, endpoint, &table).await?,
+            Workload::Transfers => bank.open_accounts(&mut caller, endpoint).await?,
+            Workload::Orders => roles.push(Role::StreamReader(new_reader())),
+            _ => {}
         }
         let client = |(number, role)| Client { caller: new_caller(number), role };
         let clients = roles.into_iter().enumerate().map(client).collect();
@@ -325,23 +369,28 @@ impl Application {
 
     /// Returns how the stream or the index differs from the table, if the application has them.
     async fn lagging_copy(&mut self, endpoint: &dyn Endpoint) -> Result<Option<String>, Failure> {
-        if self.workload != Workload::Orders {
+        let (workload, table) = (self.workload, self.table.clone());
+        if workload.indexes().is_empty() && !workload.has_stream() {
             return Ok(None);
         }
-        let table = self.table.clone();
         let items = self.read_all(endpoint, &table, Source::Items).await?;
-        let index = self.read_all(endpoint, &table, Source::Index).await?;
-        let Some(Client { caller, role: Role::StreamReader(reader) }) = self.clients.last_mut()
-        else {
-            unreachable!("the last client of the orders reads the stream");
-        };
-        reader.step(caller, endpoint).await?;
-        let difference = |(name, copy): (&str, &BTreeMap<Key, Item>)| {
+        let mut copies = Vec::new();
+        for name in workload.indexes() {
+            let entries = self.read_all(endpoint, &table, Source::Index(name)).await?;
+            copies.push((format!("index {name}"), entries));
+        }
+        for Client { caller, role } in &mut self.clients {
+            if let Role::StreamReader(reader) | Role::Replay(Replay { reader, .. }) = role {
+                reader.read_shards(caller, endpoint).await?;
+                copies.push(("stream".to_owned(), reader.copy.clone()));
+            }
+        }
+        let difference = |(name, copy): &(String, BTreeMap<Key, Item>)| {
             let key =
                 items.keys().chain(copy.keys()).find(|key| items.get(*key) != copy.get(*key))?;
             Some(format!("the {name} has {:?} for {:?}", copy.get(key), items.get(key)))
         };
-        Ok([("index", &index), ("stream", &reader.copy)].into_iter().find_map(difference))
+        Ok(copies.iter().find_map(difference))
     }
 
     async fn read_all(

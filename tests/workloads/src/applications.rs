@@ -3,9 +3,12 @@
 pub(crate) mod counter;
 pub(crate) mod documents;
 pub(crate) mod jobs;
+pub(crate) mod loader;
 pub(crate) mod orders;
+pub(crate) mod replay;
 pub(crate) mod series;
 pub(crate) mod sessions;
+pub(crate) mod single_table;
 pub(crate) mod transfers;
 
 use rand::RngExt as _;

@@ -21,6 +21,8 @@ const RETRYABLE: [&str; 7] = [
     "TransactionConflictException",
     "TransactionCanceledException",
 ];
+/// The most writes in a BatchWriteItem.
+pub(crate) const BATCH_WRITES: usize = 25;
 const CONDITION_FAILED: &str = "ConditionalCheckFailedException";
 
 /// What clients have done so far.

@@ -1,4 +1,4 @@
-//! Seven small applications as test load, each with an oracle (docs/internals/workloads.md).
+//! Ten small applications as test load, each with an oracle (docs/internals/workloads.md).
 //!
 //! The crate has no I/O, clock or runtime. An [`Application`] sends its requests to an [`Endpoint`]: a real node, a simulated one, or
 //! the [`Model`] in memory. Its requests depend only on its seed and on the answers.

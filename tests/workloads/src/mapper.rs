@@ -66,7 +66,7 @@ impl Mapper {
                         let keys = format!("{PARTITION_KEY}, {SORT_KEY}");
                         json!({"TableName": table, "ConsistentRead": true, "ProjectionExpression": keys})
                     }
-                    Source::Index => json!({"TableName": table, "IndexName": INDEX}),
+                    Source::Index(name) => json!({"TableName": table, "IndexName": name}),
                 };
                 with(body, "ExclusiveStartKey", after.clone())
             }
@@ -251,17 +251,23 @@ fn definition(table: &str, workload: Workload) -> Value {
         keys.map(|((name, _), role)| json!({"AttributeName": name, "KeyType": role})).collect()
     };
     let mut attributes = vec![(PARTITION_KEY, "S")];
-    if matches!(workload, Workload::Jobs | Workload::Series) {
+    if matches!(workload, Workload::Jobs | Workload::Series | Workload::SingleTable) {
         attributes.push((SORT_KEY, "N"));
     }
     let mut body = json!({"TableName": table, "BillingMode": "PAY_PER_REQUEST"});
     body["KeySchema"] = schema(&attributes);
-    if workload == Workload::Orders {
-        let keys = [(STATUS, "S"), (PLACED, "N")];
+    for name in workload.indexes() {
+        let keys = match *name {
+            INDEX => vec![(STATUS, "S"), (PLACED, "N")],
+            overloaded => vec![(overloaded, "S")],
+        };
+        let index = json!({"IndexName": name, "KeySchema": schema(&keys), "Projection": {"ProjectionType": "ALL"}});
+        let mut indexes = body["GlobalSecondaryIndexes"].as_array().cloned().unwrap_or_default();
+        indexes.push(index);
+        body["GlobalSecondaryIndexes"] = indexes.into();
         attributes.extend(keys);
-        body["GlobalSecondaryIndexes"] = json!([
-            {"IndexName": INDEX, "KeySchema": schema(&keys), "Projection": {"ProjectionType": "ALL"}}
-        ]);
+    }
+    if workload.has_stream() {
         body["StreamSpecification"] =
             json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
     }

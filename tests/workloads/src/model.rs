@@ -42,7 +42,7 @@ struct Table {
     workload: Workload,
     has_ttl: bool,
     items: BTreeMap<Key, Item>,
-    /// The stream records that the reader has not passed yet, and the number of those that it has.
+    /// The stream records that a reader may still need, and the number of those before them.
     records: VecDeque<Value>,
     trimmed: usize,
 }
@@ -147,10 +147,13 @@ impl Model {
                 let table = self.table(name)?;
                 let passed =
                     position.checked_sub(table.trimmed).ok_or("TrimmedDataAccessException")?;
-                table.records.drain(..passed.min(table.records.len()));
-                table.trimmed = position;
-                let next = format!("{name} {}", position + table.records.len());
-                let records: Value = table.records.iter().cloned().collect();
+                let records: Value = table.records.iter().skip(passed).cloned().collect();
+                let next = format!("{name} {}", table.trimmed + table.records.len());
+                // The orders have one reader, which never returns to a record.
+                if table.workload == Workload::Orders {
+                    table.records.drain(..passed.min(table.records.len()));
+                    table.trimmed = position;
+                }
                 json!({"Records": records, "NextShardIterator": next})
             }
         })
@@ -177,7 +180,7 @@ impl Model {
                 continue;
             }
             let workload = table.workload;
-            if workload == Workload::Orders {
+            if workload.has_stream() {
                 let [old, new] = [&old, &new].map(|item| item.as_ref().map(Item::to_json));
                 let record = json!({"Keys": key.to_json(), "OldImage": old, "NewImage": new});
                 table.records.push_back(json!({"dynamodb": record}));

@@ -10,6 +10,8 @@ use crate::mapper::Mapper;
 pub(crate) const INDEX: &str = "by-status";
 pub(crate) const STATUS: &str = "status";
 pub(crate) const PLACED: &str = "placed";
+/// The global indexes of the single-table design. Each has a partition key of its own name.
+pub(crate) const OVERLOADED_INDEXES: [&str; 5] = ["gsi1", "gsi2", "gsi3", "gsi4", "gsi5"];
 
 /// A request of the DynamoDB API or of DynamoDB Streams.
 #[derive(Clone, Debug)]
@@ -65,7 +67,8 @@ pub(crate) enum Operation {
 pub(crate) enum Source {
     Items,
     Keys,
-    Index,
+    /// The global index with this name.
+    Index(&'static str),
 }
 
 /// A strongly consistent Query of one partition key.

@@ -12,6 +12,7 @@ use crate::endpoint::{Endpoint, Failure, require};
 use crate::item::{Item, Key};
 use crate::request::Operation;
 
+#[derive(Clone)]
 pub(crate) struct StreamReader {
     table: String,
     arn: String,
@@ -21,12 +22,13 @@ pub(crate) struct StreamReader {
     pub(crate) copy: BTreeMap<Key, Item>,
 }
 
+#[derive(Clone)]
 struct Shard {
     parent: Option<String>,
     position: Position,
 }
 
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 enum Position {
     Start,
     At(String),
@@ -54,8 +56,26 @@ impl StreamReader {
         })
     }
 
-    /// Reads a page of each shard whose parent has ended, and then pauses.
+    /// Returns to the beginning of the stream.
+    pub(crate) fn rewind(&mut self) {
+        self.shards.clear();
+        self.copy.clear();
+        self.needs_listing = true;
+    }
+
+    /// Reads as [`Self::read_shards`], and then pauses.
     pub(crate) async fn step(
+        &mut self,
+        caller: &mut Caller,
+        endpoint: &dyn Endpoint,
+    ) -> Result<(), Failure> {
+        self.read_shards(caller, endpoint).await?;
+        endpoint.pause().await;
+        Ok(())
+    }
+
+    /// Reads a page of each shard whose parent has ended.
+    pub(crate) async fn read_shards(
         &mut self,
         caller: &mut Caller,
         endpoint: &dyn Endpoint,
@@ -73,7 +93,6 @@ impl StreamReader {
         for id in readable {
             self.read(caller, endpoint, id).await?;
         }
-        endpoint.pause().await;
         Ok(())
     }
 

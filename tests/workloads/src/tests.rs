@@ -6,7 +6,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
-use crate::Workload::{Counter, Documents, Jobs, Orders, Series, Sessions, Transfers};
+use crate::Workload::{
+    Counter, Documents, Jobs, Loader, Orders, Replay, Series, Sessions, SingleTable, Transfers,
+};
 use crate::request::{Operation, Source};
 use crate::{
     Application, Endpoint, Failure, Model, Outcome, Pending, Request, Settings, Totals, Workload,
@@ -140,7 +142,7 @@ impl State {
                 edit(self.model.execute(request), |body| body["Item"]["data"] = json!({"S": "x"}))
             }
             (Some(Bug::SkipsAnItemOfAPage), Operation::Query(_))
-            | (Some(Bug::LosesAnIndexEntry), Operation::Scan { source: Source::Index, .. }) => {
+            | (Some(Bug::LosesAnIndexEntry), Operation::Scan { source: Source::Index(_), .. }) => {
                 edit(self.model.execute(request), |body| {
                     drop(body["Items"].as_array_mut().unwrap().pop())
                 })
@@ -172,8 +174,13 @@ impl Database {
 
     fn run(&self, workload: Workload, seed: u64) -> Result<Totals, Failure> {
         let settings = Settings { items: 16, item_bytes: 100, ..Settings::new(workload, seed) };
-        // A batch of the series has 25 writes.
-        let steps = if workload == Series { STEPS / 8 } else { STEPS };
+        let steps = match workload {
+            // A batch has many writes.
+            Series | Loader => STEPS / 8,
+            // Each replay reads all earlier writes.
+            Replay => STEPS / 2,
+            _ => STEPS,
+        };
         run_at_once(async {
             let mut application = Application::create(&settings, self).await?;
             for _ in 0..steps {
@@ -207,13 +214,13 @@ fn the_oracles_catch_each_planted_bug() {
         (Bug::AppliesAWriteTwice, &[Counter]),
         (Bug::AppliesHalfATransaction, &[Transfers]),
         (Bug::FailsATrueCondition, &[Sessions, Jobs, Orders, Documents]),
-        (Bug::ReadsOldData, &[Jobs, Counter, Transfers]),
+        (Bug::ReadsOldData, &[Jobs, Counter, Transfers, Loader]),
         (Bug::ChangesAValue, &[Sessions]),
-        (Bug::SkipsAnItemOfAPage, &[Jobs]),
+        (Bug::SkipsAnItemOfAPage, &[Jobs, SingleTable]),
         (Bug::ExpiresEarly, &[Sessions]),
         (Bug::NeverExpires, &[Sessions]),
-        (Bug::LosesAStreamRecord, &[Orders]),
-        (Bug::LosesAnIndexEntry, &[Orders]),
+        (Bug::LosesAStreamRecord, &[Orders, Replay]),
+        (Bug::LosesAnIndexEntry, &[Orders, SingleTable]),
         (Bug::KeepsADeletedTable, &[Series]),
     ];
     let mut missed = Vec::new();

@@ -67,7 +67,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 pub(crate) async fn run(options: &Options, clients: usize) -> Result<()> {
-    let mut workloads = Workload::ALL.to_vec();
+    let mut workloads = Workload::EVERYDAY.to_vec();
     workloads.retain(|workload| options.selects(workload.name()));
     ensure!(!workloads.is_empty(), "no workload's name contains a text of --only");
     ensure!(clients >= CLOSED_LOOP, "--overload needs at least {CLOSED_LOOP} clients");

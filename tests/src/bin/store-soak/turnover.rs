@@ -38,13 +38,16 @@ pub(crate) fn variables() -> Vec<(&'static str, String)> {
 /// Returns applications whose items together take `live_mib`. Large items have the most, so that the run takes minutes.
 fn applications(live_mib: u64, seed: u64) -> Result<[Settings; 7]> {
     let live_bytes = usize::try_from(live_mib << 20)?;
-    Ok(Workload::ALL.map(|workload| {
+    Ok(Workload::EVERYDAY.map(|workload| {
         let usual = Settings { ttl_seconds: RETENTION_SECONDS, ..Settings::new(workload, seed) };
         let (percent, item_bytes, clients) = match workload {
             Workload::Documents => (88, 200_000, 12),
             Workload::Series => (9, 8_000, 1),
             Workload::Sessions | Workload::Jobs | Workload::Orders => (1, 8_000, 1),
             Workload::Counter | Workload::Transfers => return usual,
+            Workload::Loader | Workload::Replay | Workload::SingleTable => {
+                unreachable!("it is no everyday workload")
+            }
         };
         Settings { clients, items: live_bytes / 100 * percent / item_bytes, item_bytes, ..usual }
     }))

@@ -17,7 +17,7 @@ const SOME_WRITES: u64 = 30;
 /// Begins and ends with the `new` program on all nodes.
 pub(crate) async fn roll(cluster: &mut NodeProcesses, old: &Path, new: &Path) -> Result<()> {
     let nodes = Nodes::of(cluster);
-    let settings = Workload::ALL.map(|workload| Settings::new(workload, 1));
+    let settings = Workload::EVERYDAY.map(|workload| Settings::new(workload, 1));
     let mut running = Running::start(&nodes, &settings).await?;
     let progress = running.progress();
     let rolled = async {

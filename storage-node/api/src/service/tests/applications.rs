@@ -77,7 +77,7 @@ async fn history(seed: u64) -> Result<Vec<Totals>, Failure> {
     let upkeep = Upkeep { expiry_scan: Duration::from_secs(1), ..Upkeep::default() };
     let nodes = TestNodes::start_at(FormatLevel::NEWEST, seed, upkeep).await;
     let (endpoint, mut applications) = (AnyNode(&nodes), Vec::new());
-    for workload in Workload::ALL {
+    for workload in Workload::EVERYDAY {
         let usual = Settings::new(workload, seed);
         let item_bytes = usual.item_bytes.min(2_000);
         let settings = Settings { items: 8, item_bytes, ttl_seconds: 4, ..usual };

@@ -70,12 +70,15 @@ pub(super) struct Applications {
 impl Applications {
     /// Starts all workloads, with items that together take `live_bytes`.
     pub(super) fn start(&mut self, seed: u64, live_bytes: u64) {
-        for workload in Workload::ALL {
+        for workload in Workload::EVERYDAY {
             let (percent, item_bytes) = match workload {
                 Workload::Documents => (70, 8_000),
                 Workload::Series => (15, 200),
                 Workload::Sessions | Workload::Jobs | Workload::Orders => (5, 1_000),
                 Workload::Counter | Workload::Transfers => (1, 1_000),
+                Workload::Loader | Workload::Replay | Workload::SingleTable => {
+                    unreachable!("it is no everyday workload")
+                }
             };
             let items = usize::try_from(live_bytes).unwrap() / 100 * percent / item_bytes;
             let clients = if workload == Workload::Documents { 4 } else { 1 };

@@ -51,7 +51,7 @@ impl Case {
             [1, CONNECTIONS_MAX].map(|connections| Self::Records(mix, connections))
         });
         let ycsb = [Mix::A, Mix::B, Mix::E].map(|mix| Self::Records(mix, CONNECTIONS_MAX));
-        single.chain(ycsb).chain(Workload::ALL.map(Self::Application)).collect()
+        single.chain(ycsb).chain(Workload::EVERYDAY.map(Self::Application)).collect()
     }
 
     pub(super) fn name(self) -> String {

@@ -105,6 +105,9 @@ impl Plan {
                 include_str!("sql/series.sql"),
                 vec![script("batch", 3, 1), script("recent", 1, 1)],
             ),
+            Workload::Loader | Workload::Replay | Workload::SingleTable => {
+                unreachable!("only the everyday workloads are cases")
+            }
         };
         let settings = workloads::settings(workload, CONNECTIONS_MAX);
         let mut document = || json!({"body": letters(random, settings.item_bytes)});
