@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::cost::{REQUEST_COPIES, reserve_for_json, throttled};
+use crate::payer::payer_of_body;
 
 /// How long a body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,7 +79,8 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let (deadline, intake) = (Instant::now() + BODY_TIMEOUT, Intake::new(memory, REQUEST_COPIES));
+    let deadline = Instant::now() + BODY_TIMEOUT;
+    let intake = Intake::new(memory, REQUEST_COPIES).paid_by(payer_of_body);
     read_body_within(body, BODY_SIZE_BYTES_MAX, deadline, &intake).await
 }
 

@@ -10,7 +10,7 @@ mod limit;
 mod metrics;
 mod pace;
 
-pub use self::budget::{Budget, Exhausted, Reservation};
+pub use self::budget::{Budget, Exhausted, Payer, Reservation};
 pub use self::intake::Intake;
 pub use self::limit::{MemoryArgs, cgroup_limit_bytes, default_budget_bytes};
 pub use self::pace::{Pace, PacedWrites, TooSlow};

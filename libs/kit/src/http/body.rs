@@ -140,19 +140,32 @@ where
             return Err(BodyError::TooLarge { limit_bytes });
         }
         // A short body reserves when it is there, so a client that never sends it holds nothing.
+        let mut first = None;
         if let Some(intake) = self.intake.filter(|_| announced > BUFFER_BYTES) {
+            if intake.needs_start() {
+                // This piece lies in the connection's buffer, so it takes no further memory.
+                first = self.next_data().await?;
+                intake.note_start(first.as_deref().unwrap_or_default());
+            }
             intake.exactly(announced).await?;
         }
-        let body = self.join_pieces(announced).await?;
+        if first.is_none() {
+            first = self.next_data().await?;
+        }
+        let body = self.join_pieces(first, announced).await?;
         if let Some(intake) = self.intake {
             intake.exactly(body.len()).await?;
         }
         Ok(body)
     }
 
-    async fn join_pieces(&mut self, announced: usize) -> Result<Bytes, BodyError> {
+    async fn join_pieces(
+        &mut self,
+        first: Option<Bytes>,
+        announced: usize,
+    ) -> Result<Bytes, BodyError> {
         let limit_bytes = self.limit_bytes;
-        let Some(first) = self.next_data().await? else {
+        let Some(first) = first else {
             return Ok(Bytes::new());
         };
         if first.len() > limit_bytes {

@@ -1,7 +1,7 @@
 //! One counter of reserved bytes, and the queues of those who wait for it to fall.
 //!
 //! The size of a reservation decides how far it may fill the budget ([`Class`]). So smaller requests always find space that larger
-//! ones cannot take, and each class has a queue of its own.
+//! ones cannot take, and each class has a queue of its own. Within a queue, the [`Payer`]s take turns.
 //!
 //! No deadlock can arise among waiters. Together they hold at most 1/8 of the budget, one reservation is at most 5/8, and every
 //! class may fill 6/8. So when all running requests have ended, the first waiter of each queue fits.
@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +49,10 @@ pub struct Budget(Arc<Shared>);
 #[derive(Clone)]
 pub struct Reservation(Arc<Held>);
 
+/// Whose request a reservation is, such as a table's. Payers take turns while they wait, so one backlog holds up no other payer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Payer(pub u64);
+
 /// The budget had no space in time, or too many wait for it. The client should retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the memory for requests in flight is used up")]
@@ -66,6 +70,7 @@ struct Shared {
 struct Held {
     budget: Budget,
     bytes: AtomicUsize,
+    payer: AtomicU64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +93,9 @@ struct Queues {
 
 struct Waiter {
     id: u64,
+    payer: Payer,
+    /// Each queue is sorted by this. A payer has at most one waiter in each round.
+    round: u64,
     more_bytes: usize,
     parked_bytes: usize,
     granted: oneshot::Sender<()>,
@@ -99,6 +107,8 @@ struct QueueSlot<'a> {
     class: Class,
     id: u64,
     more_bytes: usize,
+    /// `None` once the waiter has left.
+    grant: Option<oneshot::Receiver<()>>,
 }
 
 /// Bytes that release a reservation when they are freed.
@@ -123,7 +133,8 @@ impl Budget {
     /// An empty reservation for one request.
     #[must_use]
     pub fn reservation(&self) -> Reservation {
-        Reservation(Arc::new(Held { budget: self.clone(), bytes: AtomicUsize::new(0) }))
+        let held = Held { budget: self.clone(), bytes: 0.into(), payer: 0.into() };
+        Reservation(Arc::new(held))
     }
 
     /// The size of the budget.
@@ -176,6 +187,11 @@ impl Reservation {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Relaxed)
+    }
+
+    /// Sets whose turn its later waits take.
+    pub fn set_payer(&self, payer: Payer) {
+        self.0.payer.store(payer.0, Relaxed);
     }
 
     /// Grows to at least `bytes` if that needs no wait, and returns whether it has.
@@ -275,14 +291,15 @@ impl Reservation {
         let shared = &*self.budget().0;
         let bytes = bytes.min(self.budget().request_bytes_max());
         let (class, more_bytes) = (Class::of(bytes), bytes.saturating_sub(self.bytes()));
-        let (granted, mut grant) = oneshot::channel();
-        let id = shared.join(class, more_bytes, parked_bytes, granted);
-        let place =
-            QueueSlot { held: &self.0, class, id: id.ok_or_else(|| self.refuse())?, more_bytes };
+        let (granted, grant) = oneshot::channel();
+        let payer = Payer(self.0.payer.load(Relaxed));
+        let id = shared.join(class, payer, more_bytes, parked_bytes, granted);
+        let id = id.ok_or_else(|| self.refuse())?;
+        let mut slot = QueueSlot { held: &self.0, class, id, more_bytes, grant: None };
         shared.counters.waits.inc();
-        let in_time = tokio::time::timeout(WAIT_MAX, &mut grant).await.is_ok();
-        drop(place);
-        if in_time || grant.try_recv().is_ok() { Ok(()) } else { Err(self.refuse()) }
+        let woken = tokio::time::timeout(WAIT_MAX, slot.grant.insert(grant)).await;
+        let is_granted = slot.leave(matches!(woken, Ok(Ok(()))));
+        if is_granted { Ok(()) } else { Err(self.refuse()) }
     }
 }
 
@@ -302,22 +319,38 @@ impl Shared {
     }
 
     /// Adds a waiter and returns its id; `None` if the queues are full.
+    ///
+    /// Waiters of later rounds are refused to make space. So the payer that has filled a queue gets its refusals.
     fn join(
         &self,
         class: Class,
+        payer: Payer,
         more_bytes: usize,
         parked_bytes: usize,
         granted: oneshot::Sender<()>,
     ) -> Option<u64> {
         let mut queues = self.queues.lock();
-        let all_parked = queues.parked_bytes.saturating_add(parked_bytes);
-        if all_parked > self.eighths(1) || queues.waiters.of(class).len() >= QUEUE_LENGTH_MAX {
+        let waiters = queues.waiters.of(class);
+        let round = match waiters.iter().rfind(|waiter| waiter.payer == payer) {
+            Some(own) => own.round + 1,
+            None => waiters.front().map_or(0, |first| first.round),
+        };
+        let at = waiters.partition_point(|waiter| waiter.round <= round);
+        let later_bytes: usize = waiters.range(at..).map(|waiter| waiter.parked_bytes).sum();
+        let all_parked = |queues: &Queues| queues.parked_bytes.saturating_add(parked_bytes);
+        if all_parked(&queues) - later_bytes > self.eighths(1) || at >= QUEUE_LENGTH_MAX {
             return None;
+        }
+        while let length = queues.waiters.of(class).len()
+            && (all_parked(&queues) > self.eighths(1) || length >= QUEUE_LENGTH_MAX)
+        {
+            self.remove(&mut queues, class, length - 1);
         }
         let id = queues.next_id;
         queues.next_id += 1;
-        queues.parked_bytes = all_parked;
-        queues.waiters.of_mut(class).push_back(Waiter { id, more_bytes, parked_bytes, granted });
+        queues.parked_bytes += parked_bytes;
+        let waiter = Waiter { id, payer, round, more_bytes, parked_bytes, granted };
+        queues.waiters.of_mut(class).insert(at, waiter);
         self.waiting.of(class).fetch_add(1, SeqCst);
         self.grant(&mut queues);
         Some(id)
@@ -330,8 +363,7 @@ impl Shared {
                 && self.take(class, first.more_bytes)
                 && let Some(waiter) = self.remove(queues, class, 0)
             {
-                // If the receiver is gone, its `QueueSlot` still finds the grant.
-                waiter.granted.send(()).ok();
+                waiter.granted.send(()).expect("a waiter keeps its receiver while it is queued");
             }
         }
     }
@@ -376,20 +408,30 @@ impl<T> PerClass<T> {
     }
 }
 
-impl Drop for QueueSlot<'_> {
-    fn drop(&mut self) {
+impl QueueSlot<'_> {
+    /// Leaves the queue, and returns whether the bytes were granted. `has_seen_grant` says that the caller has received the grant.
+    fn leave(&mut self, has_seen_grant: bool) -> bool {
+        let Some(mut grant) = self.grant.take() else { return false };
         let shared = &*self.held.budget.0;
         let mut queues = shared.queues.lock();
-        match queues.waiters.of(self.class).iter().position(|waiter| waiter.id == self.id) {
-            Some(at) => {
-                shared.remove(&mut queues, self.class, at);
-                // The next waiter may need less.
-                shared.grant(&mut queues);
-            }
-            None => {
-                self.held.bytes.fetch_add(self.more_bytes, Relaxed);
-            }
+        let waiters = queues.waiters.of(self.class);
+        if let Some(at) = waiters.iter().position(|waiter| waiter.id == self.id) {
+            shared.remove(&mut queues, self.class, at);
+            // The next waiter may need less.
+            shared.grant(&mut queues);
         }
+        // Grants are sent under the lock, so none is on its way.
+        let is_granted = has_seen_grant || grant.try_recv().is_ok();
+        if is_granted {
+            self.held.bytes.fetch_add(self.more_bytes, Relaxed);
+        }
+        is_granted
+    }
+}
+
+impl Drop for QueueSlot<'_> {
+    fn drop(&mut self) {
+        self.leave(false);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Reserves for a message before or while it arrives.
 
-use super::{BUFFER_BYTES, Exhausted, Reservation};
+use super::{BUFFER_BYTES, Exhausted, Payer, Reservation};
 
 /// A message of unknown length is first taken for one of this length, which holds the largest item. Beyond that it is taken for the
 /// longest one. If it grew in small steps, many messages would each get a part of the budget and none all that it needs.
@@ -15,6 +15,7 @@ pub struct Intake {
     /// How many times its length the message costs while it is processed.
     copies: usize,
     may_wait: bool,
+    payer_of: Option<fn(&[u8]) -> Payer>,
 }
 
 impl Intake {
@@ -22,13 +23,37 @@ impl Intake {
     #[must_use]
     pub fn new(reservation: &Reservation, copies: usize) -> Self {
         let base_bytes = reservation.bytes();
-        Self { reservation: reservation.clone(), base_bytes, copies, may_wait: true }
+        Self {
+            reservation: reservation.clone(),
+            base_bytes,
+            copies,
+            may_wait: true,
+            payer_of: None,
+        }
     }
 
     /// For a message that counts, but neither waits nor fails: one that keeps a cluster together, or the answer to a write.
     #[must_use]
     pub fn forced(reservation: &Reservation, copies: usize) -> Self {
         Self { may_wait: false, ..Self::new(reservation, copies) }
+    }
+
+    /// Lets the first piece of a long message name its payer, before the message waits for space.
+    #[must_use]
+    pub fn paid_by(self, payer_of: fn(&[u8]) -> Payer) -> Self {
+        Self { payer_of: Some(payer_of), ..self }
+    }
+
+    /// Whether [`Self::note_start`] should get the first piece before anything is reserved.
+    pub(crate) fn needs_start(&self) -> bool {
+        self.payer_of.is_some()
+    }
+
+    /// Sets the payer that the first piece of the message names.
+    pub(crate) fn note_start(&self, start: &[u8]) {
+        if let Some(payer_of) = self.payer_of {
+            self.reservation.set_payer(payer_of(start));
+        }
     }
 
     /// The reservation that it adds to.

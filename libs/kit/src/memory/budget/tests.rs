@@ -65,6 +65,26 @@ async fn a_wait_ends_at_its_deadline_and_a_full_queue_refuses_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_payer_that_fills_the_queue_holds_up_another_for_one_turn_and_gets_the_refusal() {
+    let budget = Budget::new(64 * MIB);
+    let (started, turn) = (Instant::now(), Duration::from_millis(1));
+    let request = async |payer| {
+        let reservation = budget.reservation();
+        reservation.set_payer(Payer(payer));
+        reservation.reserve(40 * MIB).await?;
+        let waited = started.elapsed();
+        sleep(turn).await;
+        Ok::<_, Exhausted>(waited)
+    };
+    let payers = std::iter::repeat_n(1, QUEUE_LENGTH_MAX + 1).chain([2]);
+    let mut waits = join_all(payers.map(request)).await;
+    assert_eq!(waits.pop(), Some(Ok(2 * turn)));
+    assert_eq!(waits.pop(), Some(Err(Exhausted)));
+    assert!(waits.iter().all(Result::is_ok));
+    assert_eq!((budget.used_bytes(), budget.waiting()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_nobody_collects_is_released() {
     let budget = Budget::new(64 * MIB);
     let running = holding(&budget, 40 * MIB);
