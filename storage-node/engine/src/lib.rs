@@ -13,6 +13,7 @@
 
 mod budget;
 mod disk;
+mod disk_queue;
 mod each;
 mod files;
 mod fjall;
@@ -31,6 +32,7 @@ pub use stator_types::{KEY_SIZE_BYTES_MAX, Keyspace};
 
 pub use self::budget::Budget;
 pub use self::disk::{DiskEngine, Journal};
+pub use self::disk_queue::Reader;
 pub use self::files::{EngineFile, FileState};
 pub use self::fjall::FjallEngine;
 pub use self::memory::MemoryEngine;

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 
+use crate::disk_queue::{READS_MAX, Reader};
 use crate::{Engine, EngineError, EngineSnapshot, Keyspace};
 
-/// One permit for each helper of the process. Batches so leave most of tokio's 512 blocking threads, and of the disk's queue, to
-/// other reads.
-static HELPERS: Semaphore = Semaphore::const_new(64);
+/// One permit for each helper of the process. Batches so leave most of tokio's 512 blocking threads to other reads.
+static HELPERS: Semaphore = Semaphore::const_new(READS_MAX);
 
 thread_local! {
     /// The batch for which this thread reads.
@@ -71,9 +71,10 @@ pub(crate) fn before_disk_read() {
         && let Some(runtime) = runtime_with_workers()
         && let Ok(permit) = HELPERS.try_acquire()
     {
+        let reader = Reader::current();
         // The batch's caller waits for each key that the helper takes.
         runtime.spawn_blocking(move || {
-            batch.read();
+            reader.run(|| batch.read());
             drop(permit);
         });
     }

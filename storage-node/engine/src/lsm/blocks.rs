@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use crate::disk_queue::DiskQueue;
 use crate::waits::{before_disk_read, off_runtime};
 use lsm_tree::table::block::BlockType;
 use lsm_tree::table::{Block, BlockHandle};
@@ -21,6 +22,7 @@ pub(super) enum Heat {
 /// The block caches and the open files, which all trees share.
 #[derive(Clone)]
 pub(super) struct Caches {
+    disk_queue: Arc<DiskQueue>,
     pub(super) warm: Arc<Cache>,
     pub(super) cold: Arc<Cache>,
     /// The last handle of a removed table closes its file here.
@@ -43,6 +45,7 @@ impl Caches {
             warm: Arc::new(Cache::with_capacity_bytes(warm_bytes)),
             cold: Arc::new(Cache::with_capacity_bytes(cold_bytes)),
             open_files: Arc::new(DescriptorTable::new(open_files_max)),
+            disk_queue: Arc::default(),
             #[cfg(test)]
             slow_disk: Arc::default(),
         }
@@ -90,6 +93,7 @@ impl Blocks {
         }
         before_disk_read();
         off_runtime(|| {
+            let _permit = self.caches.disk_queue.enter();
             #[cfg(test)]
             self.caches.slow_disk.get().inspect(|wait| wait());
             let file = match open {
