@@ -74,7 +74,8 @@ impl Replica {
     /// A replica that is behind leaves reads to the others, also during an election. Once it hears no leader, it cannot
     /// catch up and no other replica may be within reach, so it serves what it has.
     pub fn is_readable(&self) -> bool {
-        self.is_in_service() && !(self.is_behind() && self.handle.is_in_contact())
+        let can_catch_up = || self.handle.hears_leader() || self.leader().is_some();
+        self.is_in_service() && !(self.is_behind() && can_catch_up())
     }
 
     /// Whether the replica has whole data and takes new entries, whatever its lag.

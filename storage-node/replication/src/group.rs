@@ -178,18 +178,14 @@ impl GroupHandle {
             (servers.current_leader.map(NodeId)?, servers.state == ServerState::Leader)
         };
         // A replica that comes back to a group that this node has led finds the node itself in its last vote.
-        let is_known = if leader == self.inner.node {
-            leads
-        } else {
-            self.inner.progress.hears_leader(self.inner.silence_max)
-        };
+        let is_known = if leader == self.inner.node { leads } else { self.hears_leader() };
         (is_known && !self.inner.gate.is_closed()).then_some(leader)
     }
 
-    /// Whether this node leads, or has lately heard a leader. Unlike [`GroupHandle::leader`], this lasts through a change of leader.
+    /// Whether this node has lately heard a leader. Unlike [`GroupHandle::leader`], this lasts through a change of leader.
     #[must_use]
-    pub fn is_in_contact(&self) -> bool {
-        self.inner.progress.hears_leader(self.inner.silence_max) || self.leader().is_some()
+    pub fn hears_leader(&self) -> bool {
+        self.inner.progress.hears_leader(self.inner.silence_max)
     }
 
     /// Whether the group has a leader who can decide. If that is this node, a majority must have followed it lately.
