@@ -28,7 +28,7 @@ use super::streams::{find_stream, no_such_stream};
 /// A stopping node waits for the calls in flight.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// After so much JSON, other requests get the thread.
-const YIELD_BYTES: usize = 64 << 10;
+const YIELD_BYTES: usize = 32 << 10;
 
 /// Stator's extension of GetRecords: the call waits for a record, and its answer tells the retention and the exact
 /// times of the records (ADR 0045).

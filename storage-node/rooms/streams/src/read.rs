@@ -16,9 +16,10 @@ use stator_model::error::ApiError;
 use stator_replication::{GroupId, PartitionId};
 use stator_table::TableKey;
 use stator_table::change_log::ChangePosition;
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
-use super::view::{PartitionLog, ShardsView, no_such_shard};
+use super::view::{PartitionLog, SLICE_RECORDS, ShardsView, no_such_shard};
 use super::{StreamSource, Streams};
 
 impl Streams {
@@ -99,19 +100,23 @@ impl Streams {
         let ask = StreamAsk::Records { start_millis, from, since_millis, limit };
         match self.ask_partition(source, PartitionId(partition_id), ask, deadline).await? {
             StreamAnswer::Page(page) => {
-                let open = |key: &TableKey| {
-                    page.records
-                        .iter()
-                        .map(|(position, bytes)| {
+                let mut records = Vec::with_capacity(page.records.len());
+                for slice in page.records.chunks(SLICE_RECORDS) {
+                    if !records.is_empty() {
+                        yield_now().await;
+                    }
+                    let open = |key: &TableKey| {
+                        let opened = slice.iter().map(|(position, bytes)| {
                             let record = key.open_stream_record(bytes)?;
                             Ok((
                                 *position,
                                 if key.encrypts() { record.encode() } else { bytes.clone() },
                             ))
-                        })
-                        .collect()
-                };
-                let records = self.cluster.decrypt(source.storage_id, deadline, open).await?;
+                        });
+                        opened.collect::<Result<Vec<_>, _>>()
+                    };
+                    records.extend(self.cluster.decrypt(source.storage_id, deadline, open).await?);
+                }
                 Ok(StreamPage { records, ..page })
             }
             _ => Err(unexpected()),
@@ -173,6 +178,7 @@ impl Streams {
             }
             StreamAsk::Records { start_millis, from, since_millis, limit } => view(first)
                 .page(*start_millis, *from, *since_millis, *limit)
+                .await
                 .map(StreamAnswer::Page),
             StreamAsk::Trim { before_millis } => {
                 let mut rows = partitions_of(&*state, message.group_id)?;

@@ -14,12 +14,15 @@ use stator_table::change_log::{
 use stator_table::keys::after_prefix;
 use stator_table::shards::{StreamShard, shards};
 use stator_types::Hlc;
+use tokio::task::yield_now;
 
 /// Bytes of the records in one answer, measured like items.
 const PAGE_SIZE_BYTES_MAX: u64 = 1024 * 1024;
 /// Records and bytes that one call reads, including those that it skips.
 const SCANNED_MAX: usize = 10_000;
 const SCANNED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// After so many records of a page, other requests get the thread.
+pub(super) const SLICE_RECORDS: usize = 128;
 
 /// The change log of one partition at one moment.
 #[derive(Clone, Copy)]
@@ -199,7 +202,7 @@ impl ShardsView<'_> {
     }
 
     /// Records of a shard from `from` on.
-    pub(super) fn page(
+    pub(super) async fn page(
         &self,
         start_millis: u64,
         from: ChangePosition,
@@ -217,6 +220,9 @@ impl ShardsView<'_> {
         for entry in self.log.records(page.next, shard.end, Direction::Forward) {
             let (position, value) = entry?;
             scanned += 1;
+            if scanned % SLICE_RECORDS == 0 {
+                yield_now().await;
+            }
             scanned_bytes += value.len();
             if scanned > SCANNED_MAX || scanned_bytes > SCANNED_BYTES_MAX && scanned > 1 {
                 return Ok(page);
