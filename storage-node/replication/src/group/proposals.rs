@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use crate::work::FILL_MAX;
 
-/// The most commands of one log entry. The row that remembers their requests has about a kilobyte.
-pub const ENTRY_COMMANDS_MAX: usize = 32;
+/// The most commands of one log entry. The row that remembers their requests has a few kilobytes.
+pub const ENTRY_COMMANDS_MAX: usize = 128;
 /// The most bytes of one log entry, which a slow link carries within a second. A larger proposal has an entry of its own.
 pub const ENTRY_SIZE_BYTES_MAX: usize = 64 << 10;
 
@@ -166,9 +166,9 @@ mod tests {
     #[test]
     fn the_commands_of_a_proposal_stay_in_one_entry() {
         let mut queue = Proposals::<usize>::default();
-        [1, 20, 11, 2, 32, 1].into_iter().for_each(|commands| queue.push(commands));
+        [1, 100, 27, 2, 128, 1].into_iter().for_each(|commands| queue.push(commands));
         let entries = [(); 4].map(|()| queue.take(true));
-        assert_eq!(entries, [vec![1, 20, 11], vec![2], vec![32], vec![1]]);
+        assert_eq!(entries, [vec![1, 100, 27], vec![2], vec![128], vec![1]]);
     }
 
     fn push(queue: &mut Proposals<(u64, usize)>, count: usize) -> Next {
@@ -184,7 +184,7 @@ mod tests {
             let entry = queue.take(true);
             queue.fill_of(&entry)
         };
-        assert_eq!([fill(&[(1, 1); 8]), fill(&[(1, 1); 32])], [250, FILL_MAX]);
+        assert_eq!([fill(&[(1, 1); 32]), fill(&[(1, 1); 128])], [250, FILL_MAX]);
         assert_eq!([fill(&[(1, 32 << 10)]), fill(&[(1, 400 << 10)])], [500, FILL_MAX]);
         assert_eq!(fill(&[(1, 40 << 10); 2]), FILL_MAX);
     }
@@ -231,7 +231,7 @@ mod tests {
             let lengths = std::iter::repeat_with(|| queue.take(may_share).len());
             lengths.take_while(|length| *length > 0).collect::<Vec<_>>()
         };
-        assert_eq!(entries(&[(1, 1); 40], true), [32, 8]);
+        assert_eq!(entries(&[(1, 1); 136], true), [128, 8]);
         assert_eq!(entries(&[(1, 1); 3], false), [1, 1, 1]);
         assert_eq!(entries(&[(1, 1), (1, 1), (2, 1), (1, 1)], true), [2, 1, 1]);
         assert_eq!(

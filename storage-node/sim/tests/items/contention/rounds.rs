@@ -115,12 +115,12 @@ fn waiting_writes_share_an_entry_and_each_sees_the_one_before() {
 fn a_round_is_bounded_in_writes_and_in_bytes() {
     simulate(async {
         let hot = Hot::begin(FormatLevel::NEWEST).await;
-        let small = Vec::from_iter((0..100).map(|id| hot.count(id, None)));
+        let small = Vec::from_iter((0..400).map(|id| hot.count(id, None)));
         let (answers, entries) = hot.write_all(&small).await;
         let mut counts =
             Vec::from_iter(answers.iter().flat_map(Counter::seen_by).map(|it| it.count));
         counts.sort_unstable();
-        assert_eq!((counts, entries), (Vec::from_iter(1..=100), 4));
+        assert_eq!((counts, entries), (Vec::from_iter(1..=400), 4));
         // With its stream record, each write has 20 KB.
         let put = |number| {
             let value = format!("{number}").repeat(10_000);
