@@ -39,6 +39,9 @@ use crate::delivery::{add_to_index_batch, empty_index_batch};
 /// item, 400 KB.
 const BATCH_RECORDS_MAX: usize = 512;
 const BATCH_SIZE_BYTES_MAX: usize = 1 << 20;
+/// A partition whose writes overlap sends a batch this often, unless its batches are full. Each batch costs a log command for each
+/// partition of each index, and one more for its removal. Without the pause, those would outnumber the clients' commands.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// Partitions of a group whose outboxes are emptied at the same time.
 const PARTITIONS_AT_ONCE: usize = 16;
 /// How often a node that does not lead checks whether it does.
@@ -49,6 +52,8 @@ pub const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Records of one outbox, in order.
 struct Batch {
     records: Vec<(ChangePosition, OutboxRecord)>,
+    /// A limit has ended it, so more records may wait.
+    is_full: bool,
 }
 
 /// The partitions whose outboxes the pump has to empty.
@@ -200,6 +205,7 @@ impl Indexes {
                 local.backlog.remove(partition, u64::MAX);
                 return Ok(());
             }
+            let began = Instant::now();
             after = batch.records.last().map(|(position, _)| *position).or(after);
             let (delivered, removed) = tokio::join!(
                 self.deliver(partition, &batch.records),
@@ -209,6 +215,9 @@ impl Indexes {
             delivered?;
             if batch.records.is_empty() {
                 return Ok(());
+            }
+            if batch.records.len() > 1 && !batch.is_full {
+                sleep_until(began + BUSY_INTERVAL).await;
             }
             taken = Some(batch);
         }
@@ -245,10 +254,10 @@ impl Indexes {
             if records.len() >= BATCH_RECORDS_MAX
                 || size >= self.cluster.batch_bytes(BATCH_SIZE_BYTES_MAX)
             {
-                break;
+                return Ok(Batch { records, is_full: true });
             }
         }
-        Ok(Batch { records })
+        Ok(Batch { records, is_full: false })
     }
 
     async fn remove_records(

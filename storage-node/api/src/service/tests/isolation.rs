@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use stator_admin_api::Severity;
+use stator_catalog::Table;
 use stator_core::options::Upkeep;
 use stator_database::Database;
 use stator_formats::FormatLevel;
@@ -28,6 +29,21 @@ async fn warnings(node: &Arc<Database>, table: &str) -> Vec<String> {
     let warnings = findings.iter().filter(|it| it.severity == Severity::Warning);
     let texts = warnings.map(|it| format!("{}: {}", it.what, it.remedy));
     texts.filter(|text| text.contains(&format!("table {table} "))).collect()
+}
+
+/// Creates the table `orders`, with a global index on `text`.
+async fn indexed_orders(nodes: &TestNodes) -> Arc<Table> {
+    let hash = |name| json!([{"AttributeName": name, "KeyType": "HASH"}]);
+    let definition = json!({
+        "TableName": "orders",
+        "KeySchema": hash("pk"),
+        "AttributeDefinitions": (["pk", "text"].map(|name| json!({"AttributeName": name, "AttributeType": "S"}))),
+        "GlobalSecondaryIndexes": [{"IndexName": "by-text", "KeySchema": hash("text"), "Projection": {"ProjectionType": "ALL"}}],
+        "BillingMode": "PAY_PER_REQUEST",
+    });
+    call(&nodes.nodes[0], "CreateTable", &definition).await.unwrap();
+    sleep(2 * SECOND).await;
+    nodes.table("orders").await
 }
 
 #[test]
@@ -59,17 +75,7 @@ fn the_status_names_a_table_whose_indexes_lag() {
     simulate(async {
         let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
         let node = &nodes.nodes[0];
-        let hash = |name| json!([{"AttributeName": name, "KeyType": "HASH"}]);
-        let definition = json!({
-            "TableName": "orders",
-            "KeySchema": hash("pk"),
-            "AttributeDefinitions": (["pk", "text"].map(|name| json!({"AttributeName": name, "AttributeType": "S"}))),
-            "GlobalSecondaryIndexes": [{"IndexName": "by-text", "KeySchema": hash("text"), "Projection": {"ProjectionType": "ALL"}}],
-            "BillingMode": "PAY_PER_REQUEST",
-        });
-        call(node, "CreateTable", &definition).await.unwrap();
-        sleep(2 * SECOND).await;
-        let table = nodes.table("orders").await;
+        let table = indexed_orders(&nodes).await;
         // While their latches are taken, the other groups take no delivery.
         let of_index = table.row.global_indexes[0].partitions[0].group_id;
         let own =
@@ -96,6 +102,33 @@ fn the_status_names_a_table_whose_indexes_lag() {
         drop(latches);
         sleep(5 * SECOND).await;
         assert_eq!(warnings(node, "orders").await, [""; 0]);
+        nodes.stop().await;
+    });
+}
+
+#[test]
+fn a_busy_partition_delivers_several_rounds_of_writes_to_its_index_at_once() {
+    const ROUNDS: usize = 40;
+    simulate(async {
+        let nodes = TestNodes::start_at(FormatLevel::NEWEST, 1, Upkeep::default()).await;
+        let table = indexed_orders(&nodes).await;
+        let source = &table.row.partitions[0];
+        let leader = nodes.leader_of(source.group_id).unwrap();
+        let is_own = |key: &usize| {
+            table.partition_for(&write(&table, &key.to_string(), None).key).unwrap() == source
+        };
+        // Only deliveries reach this group.
+        let other = GROUPS.into_iter().find(|group| *group != source.group_id).unwrap();
+        let entries = || *leader.cluster.replication.group(other).unwrap().applied().borrow();
+        let before = entries();
+        let client = async |key| {
+            for round in 1..=ROUNDS {
+                call(&leader, "PutItem", &put("orders", key, key + round)).await.unwrap();
+            }
+        };
+        join_all((0..).filter(is_own).take(16).map(client)).await;
+        let deliveries = usize::try_from(entries() - before).unwrap();
+        assert!((1..ROUNDS / 3).contains(&deliveries), "{deliveries} entries");
         nodes.stop().await;
     });
 }
