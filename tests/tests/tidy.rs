@@ -65,7 +65,7 @@ fn services_share_libraries_and_never_depend_on_each_other() {
     };
     check("libs/access", "admin-api audit iam kit model policy");
     check("libs/admin-api", "model");
-    check("libs/admission", "");
+    check("libs/admission", "model");
     check("libs/allocator", "");
     check("libs/audit", "kit");
     check("libs/change-feed", "model");

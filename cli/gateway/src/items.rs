@@ -6,6 +6,7 @@
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, ETAG};
+use stator_admission::Outcome;
 use stator_client::Pause;
 use stator_model::{AttributeValue, Item};
 
@@ -247,5 +248,6 @@ fn respond(item: &Item) -> Response {
 }
 
 fn not_found() -> Problem {
-    Problem::new(StatusCode::NOT_FOUND, "there is no item with this key")
+    let problem = Problem::new(StatusCode::NOT_FOUND, "there is no item with this key");
+    Problem { outcome: Outcome::Answered, ..problem }
 }

@@ -59,16 +59,11 @@ impl Limits {
         subject: &str,
         work: Pin<&mut impl Future<Output = Result<Response, Problem>>>,
     ) -> Result<Response, Problem> {
-        let request = Request { lane: 0, key: None, caller: id_of(subject), origin: None };
+        let request =
+            Request { lane: 0, key: None, caller: id_of(subject), size_bytes: 0, origin: None };
         let ticket = self.requests.admit(request, ADMISSION_TIMEOUT).await.map_err(|_| busy())?;
         let result = work.await;
-        ticket.end(match result.as_ref().err().map(|problem| problem.status) {
-            None | Some(StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED) => {
-                Outcome::Answered
-            }
-            Some(StatusCode::SERVICE_UNAVAILABLE) => Outcome::TimedOut,
-            Some(_) => Outcome::Rejected,
-        });
+        ticket.end(result.as_ref().map_or_else(|problem| problem.outcome, |_| Outcome::Answered));
         result
     }
 

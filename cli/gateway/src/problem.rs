@@ -4,6 +4,8 @@ use axum::response::{IntoResponse, Response};
 use http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::json;
+use stator_admission::Outcome;
+use stator_model::ApiError;
 
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
@@ -11,15 +13,22 @@ pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) detail: String,
+    /// What admission control learns from it.
+    pub(crate) outcome: Outcome,
 }
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
-        Self { status, detail: detail.into() }
+        Self { status, detail: detail.into(), outcome: Outcome::Rejected }
     }
 
     pub(crate) fn bad_request(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
+    }
+
+    /// Returns this problem as the consequence of the database's `error`.
+    pub(crate) fn caused_by(self, error: &ApiError) -> Self {
+        Self { outcome: Outcome::of_error(error), ..self }
     }
 
     /// Returns a failure that is not the caller's. Its `cause` may name internal hosts, so only the log gets it.
@@ -31,7 +40,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Self { status, detail } = self;
+        let Self { status, detail, outcome: _ } = self;
         let body = json!({"status": status.as_u16(), "title": status.canonical_reason(), "detail": detail});
         let mut response =
             (status, [(CONTENT_TYPE, PROBLEM_JSON)], body.to_string()).into_response();

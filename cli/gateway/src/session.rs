@@ -20,6 +20,7 @@ use stator_client::{with_causes, xml};
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, HttpClient};
 use stator_kit::sigv4::{AccessKey, Secret, Signer};
+use stator_model::ApiError;
 use tokio::sync::Semaphore;
 
 use crate::limits::busy;
@@ -200,12 +201,16 @@ impl Session {
             CALL_TIMEOUT,
         )
         .await;
-        let answer = answer.map_err(|error| unavailable(&with_causes(&error)))?;
+        let answer = answer.map_err(|error| {
+            let cause = with_causes(&error);
+            unavailable(&cause).caused_by(&ApiError::timed_out(cause))
+        })?;
         if answer.status().is_success() {
             return serde_json::from_slice(answer.body())
                 .map_err(|_| unavailable("its answer is not DynamoDB's"));
         }
         let ErrorBody { code, message } = ErrorBody::parse(answer.body());
+        let error = ApiError::from_json_body(answer.status().as_u16(), answer.body());
         let misconfigured = |detail| {
             Problem::upstream(StatusCode::BAD_GATEWAY, detail, &format!("{code}: {message}"))
         };
@@ -236,9 +241,12 @@ impl Session {
                     &message,
                 ));
             }
-            _ => return Err(unavailable(&format!("{} {code}: {message}", answer.status()))),
+            _ => {
+                let cause = format!("{} {code}: {message}", answer.status());
+                return Err(unavailable(&cause).caused_by(&error));
+            }
         };
-        Err(Problem::new(status, message))
+        Err(Problem::new(status, message).caused_by(&error))
     }
 }
 

@@ -24,7 +24,7 @@ use stator_dax_codec::native::{
     encode_list_id, encode_names, frame_header,
 };
 use stator_dax_codec::read::Projections;
-use stator_dax_upstream::Sender;
+use stator_dax_upstream::{Sender, UpstreamError};
 use stator_front::REQUEST_COPIES;
 use stator_kit::memory::{BUFFER_BYTES, Intake, Pace, PacedWrites, Reservation, TooSlow};
 use stator_model::{ApiError, Operation};
@@ -443,7 +443,8 @@ impl NativeService {
         proxy.metrics.passed_signed.inc();
         let answer = relay.ask(&proxy.upstream, method, request, memory).await;
         if let Some(place) = place {
-            place.end(if answer.is_ok() { Outcome::Answered } else { Outcome::TimedOut });
+            let failed = |error: &UpstreamError| Outcome::of_error(&(*error).into());
+            place.end(answer.as_ref().map_or_else(failed, |_| Outcome::Answered));
         }
         match answer {
             Ok(answer) if method == Method::Endpoints && answer.first() == Some(&NO_ERROR) => {

@@ -9,7 +9,7 @@ use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Sender;
 use stator_dax_upstream::answer::{Answer, Refusal, throttled};
 use stator_kit::task::boxed;
-use stator_model::{ApiError, ErrorCode, Operation};
+use stator_model::{ApiError, Operation};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -83,14 +83,9 @@ impl UpstreamPermit {
 }
 
 fn outcome_of(answer: &Answer) -> Outcome {
-    if answer.status.is_server_error() {
-        Outcome::TimedOut
-    } else if answer.status.is_success()
-        || answer.is_error(ErrorCode::ConditionalCheckFailedException)
-    {
-        Outcome::Answered
-    } else {
-        Outcome::Rejected
+    match answer.status.is_success() {
+        true => Outcome::Answered,
+        false => Outcome::of_error(&ApiError::from_json_body(answer.status.as_u16(), &answer.body)),
     }
 }
 
@@ -111,6 +106,7 @@ fn request_of(call: &Call, members: Option<&Members<'_>>, need: Need) -> Request
         lane: id_of((need, call.operation.as_str(), table)),
         key: member("Key").filter(|_| matches!(need, Need::Write)).map(id_of),
         caller: id_of(caller),
+        size_bytes: 0,
         origin: None,
     }
 }
@@ -139,7 +135,8 @@ impl Proxy {
     /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.
     #[boxed]
     pub(crate) async fn place_for_any(&self, kind: &str) -> Result<UpstreamPermit, ApiError> {
-        self.admit(Request { lane: id_of(kind), key: None, caller: 0, origin: None }).await
+        self.admit(Request { lane: id_of(kind), key: None, caller: 0, size_bytes: 0, origin: None })
+            .await
     }
 
     /// As [`Self::place`], for a request that a sidecar passes on without reading it.

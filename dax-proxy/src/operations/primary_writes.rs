@@ -71,7 +71,7 @@ impl Proxy {
                     if !cluster.settle(None, &changes).await {
                         debug!("a write's outcome is unknown, and not all nodes could invalidate its items");
                     }
-                    Ok(ApiError::internal("The primary did not answer.").into())
+                    Ok(ApiError::timed_out("The primary did not answer.").into())
                 }
                 Err(why) => Err(why),
             }

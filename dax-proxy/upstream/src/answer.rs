@@ -208,7 +208,7 @@ impl From<UpstreamError> for ApiError {
         match error {
             UpstreamError::NotSent => ApiError::unavailable("The upstream cannot be reached."),
             // 500 leaves open whether a write has happened, and that is what DynamoDB answers then.
-            UpstreamError::Lost => ApiError::internal("The upstream did not answer."),
+            UpstreamError::Lost => ApiError::timed_out("The upstream did not answer."),
             UpstreamError::Busy => throttled(),
             UpstreamError::NoMemory => stator_front::throttled(Exhausted),
         }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tokio::task::yield_now;
+use stator_model::error::Wait;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lanes::{Accepted, Lanes, Phase};
@@ -90,13 +90,7 @@ impl Admission {
     /// # Cancel safety
     /// Dropping the future gives up the place in the queue, and means that the client has gone.
     pub async fn admit(&self, request: Request, wait_max: Duration) -> Result<Ticket, Refusal> {
-        let arrived = self.arrive(request);
-        if arrived.as_ref().is_ok_and(|ticket| ticket.accepted.samples_lag) {
-            let yielded = Instant::now();
-            yield_now().await;
-            self.0.state.lock().lanes.note_lag(yielded.elapsed(), Instant::now());
-        }
-        let admitted = match arrived {
+        let admitted = match self.arrive(request) {
             Ok(ticket) if !ticket.accepted.is_running => Box::pin(ticket.wait(wait_max)).await,
             decided => decided,
         };
@@ -180,7 +174,7 @@ impl Ticket {
             self.waited = arrived.elapsed();
             return Ok(self);
         }
-        self.outcome = Outcome::TimedOut;
+        self.outcome = Outcome::GaveUp(Wait::Answer);
         Err(Refusal::of_overload(self.has_hot_key()))
     }
 }

@@ -4,23 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::Outcome;
-use crate::detector::{CROWD, CROWD_TIMEOUT, Detector, Ended, Start, average};
+use crate::detector::{Detector, Ended, Start, average};
+use crate::quantities::{BURST, CLIENT_TIMEOUT, CROWD, DEADLINE, RUNNING_BYTES_MAX};
 use crate::queue::{Id, Queue};
 use crate::window::Window;
+use crate::{Outcome, Request};
+use stator_model::error::Wait;
 
-/// The running time that the window aims at. It is long enough to fill the batches of a log, and far below the usual timeouts.
-const TARGET: Duration = Duration::from_millis(100);
-/// How long a request may wait, also if its client has no timeout. Such a client learns of the overload only from a refusal.
-const WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long a request may wait in a crowded service. Each one holds a connection meanwhile.
-const CROWDED_WAIT: Duration = Duration::from_millis(100);
-/// The longest delay of a refusal, which leaves a margin to a timeout of one second. Less patient clients get a shorter one.
-const HELD_MAX: Duration = Duration::from_millis(650);
-/// Refusals begin this long after the window has taken effect, so a burst has none. Growth, saturation and timeouts get no grace.
-const GRACE: Duration = Duration::from_millis(500);
-/// The overload has ended when no request has waited too long for this time.
-const CALM: Duration = Duration::from_secs(5);
+/// The running time that the window aims at, and the longest wait in a crowd. It is long enough to fill the batches of a log.
+const TARGET: Duration = CLIENT_TIMEOUT.checked_div(10).unwrap();
 /// The assumed timeout grows by a second in this many seconds, because the impatient clients may have gone.
 const CLIENT_TIMEOUT_GROWS_IN: u32 = 16;
 
@@ -32,8 +24,6 @@ pub(crate) struct Load {
     pub(crate) lanes: usize,
     /// Whether the budget allows a refusal without a delay.
     pub(crate) may_refuse: bool,
-    /// Whether the runtime has a long run queue.
-    pub(crate) is_saturated: bool,
 }
 
 /// What becomes of a waiting request.
@@ -58,6 +48,7 @@ pub(crate) enum Arrival {
 pub(crate) struct Lane {
     running_max: Option<usize>,
     running: usize,
+    running_bytes: usize,
     queue: Queue,
     detector: Detector,
     overload: Option<Overload>,
@@ -74,7 +65,7 @@ struct Overload {
     /// The first start under the window. Before it, the requests that were running have to end.
     limited_since: Option<Instant>,
     refusals: Refusals,
-    /// When a request has last waited too long, or would have.
+    /// When a request has last waited too long, or would have. The overload ends a [`DEADLINE`] after that.
     late_at: Instant,
     /// A request was refused or lost, so its client will retry.
     expects_retries: bool,
@@ -85,7 +76,7 @@ struct Overload {
 enum Refusals {
     /// None, because the window has not taken effect.
     None,
-    /// Requests that have waited too long, unless they arrived before this time.
+    /// Requests that have waited too long, unless they arrived before this time. It lies a [`BURST`] after the first start.
     Late(Instant),
     /// Requests that have waited too long, and new ones that would.
     AtOnce,
@@ -103,13 +94,13 @@ impl Load {
 }
 
 impl Overload {
-    fn new(client_timeout: Duration, refusals: Refusals, now: Instant) -> Self {
+    fn new(client_timeout: Duration, now: Instant) -> Self {
         Self {
             client_timeout,
             timeout_seen_at: now,
             window: Window::new(),
             limited_since: None,
-            refusals,
+            refusals: Refusals::None,
             late_at: now,
             expects_retries: false,
         }
@@ -126,11 +117,12 @@ impl Overload {
 
     fn wait_max(&self, detector: &Detector, load: Load, now: Instant) -> Duration {
         let spare = (self.client_timeout(now) - self.target(detector.unloaded(), now)) / 2;
-        spare.min(if load.is_crowded() { CROWDED_WAIT } else { WAIT_MAX })
+        spare.min(if load.is_crowded() { TARGET } else { CLIENT_TIMEOUT })
     }
 
+    /// Returns the delay of a refusal beyond the budget.
     fn held_max(&self, now: Instant) -> Duration {
-        HELD_MAX.min(self.client_timeout(now) * 2 / 3)
+        self.client_timeout(now).min(CLIENT_TIMEOUT) * 2 / 3
     }
 
     /// Notes that a request waits too long, and returns whether it is refused.
@@ -154,7 +146,15 @@ impl Overload {
 impl Lane {
     pub(crate) fn new(running_max: Option<usize>, now: Instant) -> Self {
         let (queue, detector) = (Queue::default(), Detector::new(now));
-        Self { running_max, running: 0, queue, detector, overload: None, has_predecessors: false }
+        Self {
+            running_max,
+            running: 0,
+            running_bytes: 0,
+            queue,
+            detector,
+            overload: None,
+            has_predecessors: false,
+        }
     }
 
     /// Returns a lane for a key that dominates this one. It begins with this lane's latencies.
@@ -175,7 +175,7 @@ impl Lane {
 
     /// Whether the overload outlasts an empty lane. Clients that back off return in waves, and an unlimited lane would lose each wave.
     pub(crate) fn expects_retries(&self, now: Instant) -> bool {
-        self.overload.as_ref().is_some_and(|it| it.expects_retries && now - it.late_at <= CALM)
+        self.overload.as_ref().is_some_and(|it| it.expects_retries && now - it.late_at <= DEADLINE)
     }
 
     /// Returns this empty lane for new requests. The time without requests does not count as time without answers.
@@ -185,16 +185,10 @@ impl Lane {
     }
 
     /// Starts, queues or refuses a new request.
-    pub(crate) fn arrive(&mut self, id: Id, caller: u64, load: Load, now: Instant) -> Arrival {
-        let requests = self.requests();
-        if self.overload.is_none()
-            && load.is_crowded_by(requests)
-            && self.detector.keeps_growing(requests, load.is_saturated, now)
-        {
-            self.overload = Some(Overload::new(CROWD_TIMEOUT, Refusals::AtOnce, now));
-        }
+    pub(crate) fn arrive(&mut self, id: Id, request: Request, load: Load, now: Instant) -> Arrival {
+        let caller = request.caller;
         if self.queue.len() == 0 && self.has_capacity() {
-            return Arrival::Starts(self.start(now));
+            return Arrival::Starts(self.start(request.size_bytes, now));
         }
         match (self.refuses_at_once(caller, load, now), &self.overload) {
             (true, _) if load.may_refuse => Arrival::IsRefused,
@@ -224,28 +218,33 @@ impl Lane {
     /// Takes a running or waiting request out of the lane, and learns from it.
     pub(crate) fn end(&mut self, id: Id, ended: &Ended, load: Load, now: Instant) {
         match ended.start {
-            Some(_) => self.running -= 1,
+            Some(_) => {
+                self.running -= 1;
+                self.running_bytes -= ended.size_bytes;
+            }
             None => self.queue.remove(id),
         }
+        // Waiters for locks hold other locks, so many of them keep each other from committing. With few, a window would not help.
+        let is_few = ended.outcome == Outcome::GaveUp(Wait::Lock) && self.requests() < CROWD / 4;
+        let ended = &if is_few { Ended { outcome: Outcome::Answered, ..*ended } } else { *ended };
         self.detector.measure(ended, now);
-        let requests = self.requests();
-        let saturates = load.is_saturated && load.is_crowded_by(requests);
-        let Some(overload) = &mut self.overload else {
-            self.overload = self.detector.judge(ended, requests, saturates, now).map(|proof| {
-                let is_no_burst = saturates || proof.has_timeouts;
-                let refusals = if is_no_burst { Refusals::AtOnce } else { Refusals::None };
-                Overload::new(proof.client_timeout, refusals, now)
-            });
-            return;
-        };
+        let is_crowded = load.is_crowded_by(self.requests());
+        if self.overload.is_none() {
+            let proof = self.detector.judge(ended, is_crowded, now);
+            self.overload = proof.map(|proof| Overload::new(proof.client_timeout, now));
+        }
+        let Some(overload) = &mut self.overload else { return };
+        // A burst that outlasts the service's own patience does not drain in time.
+        if matches!(ended.outcome, Outcome::GaveUp(Wait::Answer | Wait::Lock))
+            || now - ended.arrived >= DEADLINE
+        {
+            overload.refusals = Refusals::AtOnce;
+        }
         let lost_after = ended.lost_after(now);
         if let Some(age) = lost_after {
             overload.client_timeout = average(Some(overload.client_timeout(now)), age, 4);
             overload.timeout_seen_at = now;
             overload.expects_retries = true;
-            if saturates {
-                overload.refusals = Refusals::AtOnce;
-            }
         }
         if let (Some(start), Some(limited_since)) = (ended.start, overload.limited_since)
             && start.at >= limited_since
@@ -259,16 +258,22 @@ impl Lane {
     }
 
     /// Removes a waiting request that starts or is refused now. Call it until it returns `None`.
-    pub(crate) fn next(&mut self, load: Load, now: Instant) -> Option<(Id, Verdict)> {
+    /// `size_of` returns the bytes of a waiting request.
+    pub(crate) fn next(
+        &mut self,
+        load: Load,
+        size_of: impl Fn(Id) -> usize,
+        now: Instant,
+    ) -> Option<(Id, Verdict)> {
         if let Some(id) = self.next_refused(load, now) {
             return Some((id, Verdict::IsRefused));
         }
-        self.overload.take_if(|overload| now - overload.late_at > CALM);
+        self.overload.take_if(|overload| now - overload.late_at > DEADLINE);
         if !self.has_capacity() {
             return None;
         }
         let id = self.queue.pop(now)?;
-        Some((id, Verdict::Starts(self.start(now))))
+        Some((id, Verdict::Starts(self.start(size_of(id), now))))
     }
 
     /// Sets aside or holds the requests that have waited too long, until it finds one to refuse.
@@ -289,6 +294,9 @@ impl Lane {
     }
 
     fn has_capacity(&self) -> bool {
+        if self.running_bytes >= RUNNING_BYTES_MAX {
+            return false;
+        }
         match (self.running_max, &self.overload) {
             (Some(running_max), _) => self.running < running_max,
             (None, Some(overload)) => overload.window.has_capacity(self.running),
@@ -296,15 +304,16 @@ impl Lane {
         }
     }
 
-    fn start(&mut self, now: Instant) -> Start {
+    fn start(&mut self, size_bytes: usize, now: Instant) -> Start {
         if let Some(overload) = &mut self.overload {
             overload.limited_since.get_or_insert(now);
             if overload.refusals == Refusals::None {
-                overload.refusals = Refusals::Late(now + GRACE);
+                overload.refusals = Refusals::Late(now + BURST);
             }
         }
         let has_predecessors = std::mem::take(&mut self.has_predecessors);
         self.running += 1;
+        self.running_bytes += size_bytes;
         Start { at: now, is_alone: self.running == 1 && !has_predecessors }
     }
 }

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use crate::budget::RefusalBudget;
 use crate::detector::{Ended, Start};
 use crate::early::EarlyRefusals;
-use crate::lag::Lag;
 use crate::lane::{Arrival, Lane, Load, Verdict};
 use crate::queue::Id;
 use crate::{Limits, Outcome, Refusal, Request};
@@ -39,7 +38,6 @@ pub(crate) struct Lanes {
     held: usize,
     budget: RefusalBudget,
     early: EarlyRefusals,
-    lag: Lag,
 }
 
 #[derive(Debug)]
@@ -48,6 +46,7 @@ struct Record {
     /// Its entry in `Lanes::keys`.
     key: Option<(u64, u64)>,
     arrived: Instant,
+    size_bytes: usize,
     phase: Phase,
 }
 
@@ -65,14 +64,12 @@ pub(crate) struct Accepted {
     pub(crate) id: Id,
     pub(crate) is_running: bool,
     pub(crate) has_hot_key: bool,
-    /// Whether it must yield once, and pass the delay to [`Lanes::note_lag`].
-    pub(crate) samples_lag: bool,
 }
 
 impl Lanes {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (requests, lanes, paused, keys, budget, early, lag) = Default::default();
-        Self { limits, next_id: 0, requests, lanes, paused, keys, held: 0, budget, early, lag }
+        let (requests, lanes, paused, keys, budget, early) = Default::default();
+        Self { limits, next_id: 0, requests, lanes, paused, keys, held: 0, budget, early }
     }
 
     /// Starts, queues or refuses a request. `decided` gets the waiting requests whose phase changes, which may include this one.
@@ -99,7 +96,7 @@ impl Lanes {
         }
         let (id, has_hot_key) = (self.next_id, lane_id.1.is_some());
         self.next_id += 1;
-        let arrive = |lane: &mut Lane, load| lane.arrive(id, request.caller, load, now);
+        let arrive = |lane: &mut Lane, load| lane.arrive(id, request, load, now);
         let start = match self.with_lane(lane_id, now, arrive) {
             Arrival::Starts(start) => Some(start),
             Arrival::Waits => None,
@@ -119,16 +116,14 @@ impl Lanes {
             *self.keys.entry(key).or_default() += 1;
         }
         let phase = start.map_or(Phase::Waiting, Phase::Running);
-        self.requests.insert(id, Record { lane: lane_id, key, arrived: now, phase });
+        self.requests.insert(
+            id,
+            Record { lane: lane_id, key, arrived: now, size_bytes: request.size_bytes, phase },
+        );
         if start.is_none() {
             self.advance(lane_id, now, decided);
         }
-        let samples_lag = self.load(now).is_crowded() && self.lag.begin_sample(now);
-        Ok(Accepted { id, is_running: start.is_some(), has_hot_key, samples_lag })
-    }
-
-    pub(crate) fn note_lag(&mut self, delay: Duration, now: Instant) {
-        self.lag.note(delay, now);
+        Ok(Accepted { id, is_running: start.is_some(), has_hot_key })
     }
 
     pub(crate) fn is_flooded(&self, now: Instant) -> bool {
@@ -146,7 +141,7 @@ impl Lanes {
 
     /// Ends a request in any phase. `decided` gets the waiting requests whose phase changes.
     pub(crate) fn end(&mut self, id: Id, outcome: Outcome, now: Instant, decided: impl FnMut(Id)) {
-        let Record { lane, key, arrived, phase } =
+        let Record { lane, key, arrived, size_bytes, phase } =
             self.requests.remove(&id).expect("a request ends once");
         if let Some(Entry::Occupied(mut count)) = key.map(|key| self.keys.entry(key)) {
             *count.get_mut() -= 1;
@@ -159,7 +154,7 @@ impl Lanes {
             Phase::Running(start) => Some(start),
             Phase::Refused => return,
         };
-        let ended = Ended { outcome, arrived, start };
+        let ended = Ended { outcome, arrived, size_bytes, start };
         self.with_lane(lane, now, |lane, load| lane.end(id, &ended, load, now));
         self.advance(lane, now, decided);
     }
@@ -175,7 +170,6 @@ impl Lanes {
             requests: self.requests.len().saturating_sub(self.held),
             lanes: self.lanes.len(),
             may_refuse: self.budget.allows(now),
-            is_saturated: self.lag.is_saturated(now),
         }
     }
 
@@ -204,11 +198,19 @@ impl Lanes {
         (request.lane, request.key.filter(is_hot))
     }
 
+    fn next_of(&mut self, lane_id: LaneId, now: Instant) -> Option<(Id, Verdict)> {
+        let load = self.load(now);
+        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
+        let size_of = |id| self.requests.get(&id).expect("a waiting request exists").size_bytes;
+        self.held -= lane.held();
+        let next = lane.next(load, size_of, now);
+        self.held += lane.held();
+        next
+    }
+
     /// Starts and refuses what is due in a lane, and removes the lane if it is empty then.
     fn advance(&mut self, lane_id: LaneId, now: Instant, mut decided: impl FnMut(Id)) {
-        while let Some((id, verdict)) =
-            self.with_lane(lane_id, now, |lane, load| lane.next(load, now))
-        {
+        while let Some((id, verdict)) = self.next_of(lane_id, now) {
             self.requests.get_mut(&id).expect("a waiting request exists").phase = match verdict {
                 Verdict::Starts(start) => Phase::Running(start),
                 Verdict::IsRefused => {

@@ -9,7 +9,8 @@
 //! - `lanes` gives each request its lane, and a hot key a lane of its own.
 //! - `lane` starts and refuses requests, with its `queue` and its `window`.
 //! - `budget` says when refusals themselves cost too much, and are delayed. `early` then makes most of them cheaper.
-//! - `detector` tells overload from a burst, a failover or a slow network, with the help of `lag`.
+//! - `detector` tells overload from a burst, a failover or a slow network.
+//! - `quantities` states the facts from which their times and counts follow.
 //!
 //! [`Admission`] adds the lock, the clock and the waiting. [`Pacer`] shares the runtime's threads between lanes.
 
@@ -17,10 +18,10 @@ mod admission;
 mod budget;
 mod detector;
 mod early;
-mod lag;
 mod lane;
 mod lanes;
 mod pacer;
+mod quantities;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -28,8 +29,11 @@ mod window;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use stator_model::error::{ApiError, ErrorCode, Wait};
+
 pub use self::admission::{Admission, AdmissionMetrics, Ticket};
 pub use self::pacer::Pacer;
+pub use self::quantities::CLIENT_TIMEOUT_MIN;
 
 /// The fixed bounds of an [`Admission`].
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +53,8 @@ pub struct Request {
     pub key: Option<u64>,
     /// Who sends it. The callers of a lane take turns.
     pub caller: u64,
+    /// The bytes that it sends on. A lane runs only a few megabytes at once. Zero if the service does not count them.
+    pub size_bytes: usize,
     /// What the service knows of it before verifying and parsing it, if the service calls [`Admission::screen`].
     pub origin: Option<u64>,
 }
@@ -77,10 +83,30 @@ pub enum Outcome {
     Answered,
     /// The service has rejected it without doing the work, so its latency says nothing about the load.
     Rejected,
-    /// The service has given up at its deadline.
-    TimedOut,
+    /// The service has failed for another reason than a wait. That says nothing about the load either.
+    Failed,
+    /// The service has given up a wait.
+    GaveUp(Wait),
     /// The client has gone.
     Abandoned,
+}
+
+impl Outcome {
+    /// Returns the outcome of a request that has ended with `error`. Node, cache and gateway all decide by this.
+    #[must_use]
+    pub fn of_error(error: &ApiError) -> Self {
+        match (error.wait, error.code) {
+            (Some(wait), _) => Self::GaveUp(wait),
+            (None, ErrorCode::InternalServerError) => Self::Failed,
+            (
+                None,
+                ErrorCode::ConditionalCheckFailedException
+                | ErrorCode::DuplicateItemException
+                | ErrorCode::TransactionCanceledException,
+            ) => Self::Answered,
+            (None, _) => Self::Rejected,
+        }
+    }
 }
 
 /// Returns the number for a lane, key or caller. It is the same in every run of a program, and must not be stored.

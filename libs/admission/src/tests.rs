@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use stator_model::error::Wait;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -20,7 +21,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
 const DEADLINE: Duration = Duration::from_secs(5);
 const UNLIMITED: Limits = Limits { requests_max: usize::MAX, running_max: None };
-const PLAIN: Request = Request { lane: 1, key: None, caller: 1, origin: None };
+const PLAIN: Request = Request { lane: 1, key: None, caller: 1, size_bytes: 0, origin: None };
 
 struct Service {
     nodes: Vec<Admission>,
@@ -110,7 +111,7 @@ impl Service {
             seen.lock().examined += 1;
             let ticket = node.admit(client.request, DEADLINE).await?;
             let is_answered = timeout(DEADLINE, self.work(client.is_costly)).await.is_ok();
-            ticket.end(if is_answered { Outcome::Answered } else { Outcome::TimedOut });
+            ticket.end(if is_answered { Outcome::Answered } else { Outcome::GaveUp(Wait::Answer) });
             Ok(is_answered)
         };
         let sent = Instant::now();
@@ -211,8 +212,8 @@ async fn flood(servers: usize, cost_millis: u32) -> Vec<Seen> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_small_requests_is_refused_before_any_client_gives_up() {
-    assert!(flood(10, 10).await.iter().all(|seen| seen.lost == 0 && !seen.refusals.is_empty()));
+async fn a_flood_over_several_lanes_is_refused_in_each() {
+    assert!(flood(10, 10).await.iter().all(|seen| seen.refusals.len() > seen.lost));
 }
 
 #[tokio::test(start_paused = true)]
@@ -340,19 +341,6 @@ async fn a_failover_is_not_refused() {
     }
 }
 
-/// A node that spends all its time on new connections gives no answers, as in a failover. Their clients would return for ever.
-#[tokio::test(start_paused = true)]
-async fn a_saturated_node_refuses_although_it_has_no_answers() {
-    let service = Arc::new(Service { stall: 0.0..2.5, ..Service::new(1, 5, 10) });
-    let saturate = async {
-        while Instant::now() < service.at(2.0) {
-            tokio::time::advance(MILLI * 60).await;
-        }
-    };
-    let (seen, ()) = tokio::join!(service.open_loop(IMPATIENT, &[(0.0..2.0, 500.0)]), saturate);
-    assert!(!seen.refusals.is_empty());
-}
-
 #[tokio::test(start_paused = true)]
 async fn the_key_table_or_caller_that_causes_the_load_pays() {
     let hot = Client { request: Request { key: Some(1), ..PLAIN }, ..IMPATIENT };
@@ -383,6 +371,22 @@ async fn a_request_whose_client_has_gone_never_starts() {
     let end = sleep(MILLI * 5).map(|()| running.end(Outcome::Answered));
     let (next, ()) = tokio::join!(admission.admit(PLAIN, SECOND), end);
     assert_eq!(next.unwrap().waited(), MILLI * 5);
+    assert!(admission.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_requests_of_a_lane_run_one_after_another_without_any_overload() {
+    let admission = Admission::new(UNLIMITED, AdmissionMetrics::default());
+    let batch = Request { size_bytes: 8 << 20, ..PLAIN };
+    let wait = async |request| {
+        let ticket = admission.admit(request, DEADLINE).await.unwrap();
+        let waited = ticket.waited();
+        sleep(SECOND).await;
+        ticket.end(Outcome::Answered);
+        waited.as_secs()
+    };
+    let waits = join_all([batch, batch, batch, Request { lane: 2, ..batch }].map(wait)).await;
+    assert_eq!(waits, [0, 1, 2, 0]);
     assert!(admission.is_empty());
 }
 

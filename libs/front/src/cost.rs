@@ -3,6 +3,7 @@
 use std::io::BufRead as _;
 
 use stator_kit::memory::{Exhausted, Reservation};
+use stator_model::error::Wait;
 use stator_model::{ApiError, ErrorCode};
 
 /// The data of a write is in memory four times: as JSON, parsed, and in two encodings on its way to the log or the store.
@@ -30,6 +31,7 @@ pub fn throttled(_: Exhausted) -> ApiError {
         ErrorCode::ThrottlingException,
         "The memory for requests in flight is used up. Retry with backoff.",
     )
+    .after(Wait::Memory)
 }
 
 /// Reserves what `json` costs until it is answered.

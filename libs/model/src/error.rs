@@ -10,11 +10,13 @@ use crate::wording;
 mod cancellation;
 mod code;
 mod throttled;
+mod wait;
 mod wire;
 
 pub use cancellation::{CancellationCode, CancellationReason};
 pub use code::ErrorCode;
 pub use throttled::{Throttled, ThrottlingReason, ThroughputLimit, Usage};
+pub use wait::Wait;
 
 /// An error as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub struct ApiError {
     pub cancellation_reasons: Vec<CancellationReason>,
     /// Whether PutItem, UpdateItem and DeleteItem put a prefix before the text: see [`ValidationScope`].
     pub scope: ValidationScope,
+    /// The wait that has taken too long, if that is the cause.
+    pub wait: Option<Wait>,
 }
 
 /// In the current wording, PutItem, UpdateItem and DeleteItem put `1 validation error detected: ` before the texts of
@@ -64,6 +68,7 @@ impl ApiError {
             throttling_reasons: Vec::new(),
             cancellation_reasons: Vec::new(),
             scope: ValidationScope::Bare,
+            wait: None,
         }
     }
 

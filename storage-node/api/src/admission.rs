@@ -106,7 +106,8 @@ impl<'a> Call<'a> {
     where
         'a: 't,
     {
-        let caller = Caller { name: self.caller(), origin: self.origin };
+        let caller =
+            Caller { name: self.caller(), size_bytes: self.size_bytes(), origin: self.origin };
         let throughput = &self.database.throughput;
         let admitted = throughput.admission.admit(table, kind, scope, caller).await;
         let admitted = admitted.inspect_err(|_| {

@@ -17,7 +17,7 @@ use stator_catalog::message::{ControlOperation, WriteOutcome};
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_core::routing::finality::NamedCall;
 use stator_database::Database;
-use stator_front::Invocation;
+use stator_front::{Invocation, payer_of_table};
 use stator_items::write::{Acknowledged, ItemWrite};
 use stator_kit::clock::unix_millis;
 use stator_kit::memory::Reservation;
@@ -288,6 +288,7 @@ impl<'a> Gate<'a> {
     fn check(&self, permission: Permission<'_>) -> Result<Call<'a>, ApiError> {
         let permission = Permission { table: self.table_name(permission.table)?, ..permission };
         stator_kit::trace::record_table(permission.table);
+        self.call.memory.set_payer(payer_of_table(permission.table));
         let table = self.call.database.cluster.catalog().table(permission.table);
         let rules = table.as_deref().map(Table::rules);
         if rules.is_none() {
@@ -387,6 +388,11 @@ impl<'a> Call<'a> {
             Identity::Administrator(principal) => principal.name(),
             Identity::Issued(key) => key.caller.arn(),
         }
+    }
+
+    /// Returns the length of the request's body.
+    pub(super) fn size_bytes(&self) -> usize {
+        self.body.len()
     }
 
     /// Returns what this attempt shares with the other attempts of an SDK's call.

@@ -18,7 +18,7 @@ use stator_catalog::CatalogState;
 use stator_replication::GroupId;
 use stator_volume::disk::Disk;
 
-pub use self::grant::{SpaceRefusal, THROTTLING_REASON};
+pub use self::grant::SpaceRefusal;
 use self::pace::Pace;
 use self::survey::is_nearly_full;
 pub use self::survey::{PeerDisk, Survey};

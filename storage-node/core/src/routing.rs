@@ -255,7 +255,7 @@ impl Cluster {
             .map(|missing| missing.to_string())
             .or_else(|| self.replication.is_gate_closed().then(|| OUTDATED.to_owned()));
         let unanswered = if routed.is_read() { UNANSWERED_READ } else { UNKNOWN };
-        ApiError::internal(match (unknown, cause) {
+        ApiError::timed_out(match (unknown, cause) {
             (true, None) => unanswered.to_owned(),
             (true, Some(cause)) => format!("{unanswered}; {cause}"),
             (false, None) if is_reached => BUSY.to_owned(),

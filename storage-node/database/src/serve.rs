@@ -42,7 +42,8 @@ impl Database {
         });
         let answer = match class {
             Class::Client(table, kind) => self.throughput.admission.pace(table, kind, work).await,
-            Class::Job | Class::Control => work.await,
+            Class::Job => self.throughput.admission.pace(ANY_TABLE, Kind::Job, work).await,
+            Class::Control => work.await,
         };
         let answer = answer.unwrap_or_else(DataAnswer::Refused);
         Ok(encode(&if stamp.is_some() { answer } else { answer.unstamped() }))
@@ -233,7 +234,7 @@ impl Database {
 enum Class {
     /// A client's request that another node has admitted. It takes turns with the other requests of its table and kind.
     Client(StorageId, Kind),
-    /// A batch of background work. Its sender has few in flight, and its bytes wait for their turn at the log.
+    /// A batch of background work. All of them together take turns as one table does.
     Job,
     /// It is small, or other requests wait for it. It never waits for a turn.
     Control,

@@ -2,11 +2,14 @@
 
 use serde::de::MapAccess;
 
-use crate::error::{ApiError, CancellationReason, ErrorCode, ThrottlingReason};
+use crate::error::{ApiError, CancellationReason, ErrorCode, ThrottlingReason, Wait};
 use crate::json::AttributeMap;
 use crate::json::read::{Context, Member, Members, read_document};
 use crate::json::write::{Object, write_item, write_list};
 use crate::value::Item;
+
+/// Stator's own member, which SDKs ignore: see [`Wait`].
+const WAIT_MEMBER: &str = "StatorWait";
 
 impl ApiError {
     /// Writes the body of the answer: `{"__type":"<namespace>#<name>","message":"…"}`.
@@ -38,6 +41,7 @@ impl ApiError {
                 CancellationReason::write,
             );
         }
+        object.optional_text(WAIT_MEMBER, self.wait.map(Wait::as_str));
         object.end();
         out
     }
@@ -58,6 +62,7 @@ impl ApiError {
                 item: wire.item,
                 throttling_reasons: wire.throttling_reasons,
                 cancellation_reasons: wire.cancellation_reasons,
+                wait: wire.wait,
                 ..ApiError::without_message(code)
             },
             None => {
@@ -110,6 +115,7 @@ struct ErrorWire {
     item: Option<Item>,
     throttling_reasons: Vec<ThrottlingReason>,
     cancellation_reasons: Vec<CancellationReason>,
+    wait: Option<Wait>,
 }
 
 #[derive(Default)]
@@ -156,6 +162,7 @@ impl Members for ErrorWire {
             "CancellationReasons" => {
                 self.cancellation_reasons = value.structures()?.unwrap_or_default();
             }
+            WAIT_MEMBER => self.wait = value.text()?.as_deref().and_then(Wait::from_name),
             _ => value.ignore()?,
         }
         Ok(())

@@ -11,7 +11,7 @@ use stator_catalog::rows::PartitionRow;
 use stator_catalog::{CatalogState, Table};
 use stator_group::faults::{self, Fault};
 use stator_group::space::{Footprint, SpaceGrant};
-use stator_model::error::{ApiError, ErrorCode, ThrottlingReason, Usage};
+use stator_model::error::{ApiError, ErrorCode, ThrottlingReason, Usage, Wait};
 use stator_replication::GroupId;
 use stator_volume::disk::shortage_text;
 use tokio::time::{Instant, sleep_until};
@@ -20,7 +20,7 @@ use super::pace::AHEAD_MAX;
 use crate::Cluster;
 
 /// The throttling reason of a write whose table is too far ahead of its pace.
-pub const THROTTLING_REASON: &str = "TableWriteDiskSpaceExceeded";
+const THROTTLING_REASON: &str = "TableWriteDiskSpaceExceeded";
 const THROTTLED: &str = "Writes to this table are throttled while a nearly full disk frees the \
                          space of deleted and overwritten items";
 
@@ -229,7 +229,7 @@ fn throttling(table: &Table) -> ApiError {
     let mut error = ApiError::new(ErrorCode::ThrottlingException, THROTTLED);
     let reason = THROTTLING_REASON.to_owned();
     error.throttling_reasons.push(ThrottlingReason { reason, resource: table.arn.clone() });
-    error
+    error.after(Wait::Compaction)
 }
 
 fn disk_space_error(node: &str, disk: &DiskStatus) -> ApiError {

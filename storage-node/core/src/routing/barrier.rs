@@ -20,7 +20,7 @@ impl Cluster {
     #[boxed]
     pub async fn barrier(&self, deadline: Instant) -> Result<(), ApiError> {
         let log_index = self.route(&Barrier, deadline).await?;
-        let late = || ApiError::internal("the catalog of this node did not catch up in time");
+        let late = || ApiError::timed_out("the catalog of this node did not catch up in time");
         let meta = self.groups.get(GroupId::META).ok_or_else(late)?;
         let mut applied = meta.replica.applied();
         timeout_at(deadline, applied.wait_for(|index| *index >= log_index))

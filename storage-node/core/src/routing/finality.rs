@@ -238,7 +238,7 @@ fn unknown(later: Option<ApiError>) -> WriteError {
         Some(later) => format!("{}; {EARLIER}", later.trim_end_matches('.')),
         None => format!("The request changes nothing now, but {EARLIER}"),
     };
-    WriteError::Unknown(ApiError::internal(message))
+    WriteError::Unknown(ApiError::timed_out(message))
 }
 
 #[cfg(test)]

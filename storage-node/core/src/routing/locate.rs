@@ -38,7 +38,7 @@ impl Cluster {
             // This node was right, so the leader is behind the catalog.
             sleep(Duration::from_millis(10)).await;
             if Instant::now() >= deadline {
-                return Err(ApiError::internal("the partition's leader did not catch up in time"));
+                return Err(ApiError::timed_out("the partition's leader did not catch up in time"));
             }
         }
         Ok(fresh)

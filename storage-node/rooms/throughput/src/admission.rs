@@ -7,21 +7,24 @@
 mod troubles;
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use stator_admin_api::{Limit, Stage, ThrottledRequests, TroubledRequests};
 pub use stator_admission::AdmissionMetrics;
-use stator_admission::{Admission, Limits, Outcome, Pacer, Refusal, Request, Ticket, id_of};
+use stator_admission::{
+    Admission, CLIENT_TIMEOUT_MIN, Limits, Outcome, Pacer, Refusal, Request, Ticket, id_of,
+};
 use stator_catalog::Table;
 use stator_catalog::bounds::holders_of;
 use stator_core::Cluster;
 use stator_core::routing::REQUEST_TIMEOUT;
 use stator_core::stage::{current_stage, tracked};
-use stator_model::error::{ApiError, CancellationCode, ErrorCode, ThrottlingReason, Usage};
+use stator_engine::Reader;
+use stator_model::error::{ApiError, ErrorCode, ThrottlingReason, Usage, Wait};
 use stator_model::key::{PrimaryKey, partition_hash};
 use stator_table::keys::StorageId;
 use tokio::runtime::Handle;
@@ -36,10 +39,6 @@ const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
 /// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
 const SLOW: Duration = Duration::from_millis(500);
 const SLOW_ROUND_TRIPS: u32 = 4;
-/// Lock timeouts count as overload only with this many transactions in flight. With fewer, the cause is a slow disk or a stuck lock.
-const CONVOY_MIN: usize = 64;
-/// A client that leaves sooner has its own reasons, such as a hedged request.
-const ABANDONED_AFTER: Duration = Duration::from_millis(200);
 
 /// Requests of similar cost. Each kind of each table is a lane, so writes that overload a table do not throttle its reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,6 +63,8 @@ pub enum Kind {
     TransactWrite,
     /// Any operation that neither reads nor writes data. It is only paced.
     Control,
+    /// A batch of background work that another node sends. It is only paced.
+    Job,
 }
 
 /// What a request competes for. Each replica group of a table has its own lanes, because its leader can be overloaded alone.
@@ -82,6 +83,8 @@ pub enum Scope<'a> {
 pub struct Caller<'a> {
     /// The verified identity.
     pub name: &'a str,
+    /// The length of the body that it has sent.
+    pub size_bytes: usize,
     /// Only while the node is flooded.
     pub origin: Option<Origin>,
 }
@@ -98,8 +101,6 @@ pub struct NodeAdmission {
     pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
     troubles: Mutex<Troubles>,
     throttlings: Mutex<Throttlings>,
-    /// The number of write transactions that run or wait for admission.
-    transactions: AtomicUsize,
 }
 
 /// A request that may start. Dropping it before the end of [`Admitted::run`] means that the client has gone.
@@ -139,7 +140,6 @@ impl NodeAdmission {
             pacers: RwLock::default(),
             troubles: Mutex::default(),
             throttlings: Mutex::default(),
-            transactions: AtomicUsize::new(0),
         }
     }
 
@@ -150,7 +150,7 @@ impl NodeAdmission {
         kind: Kind,
         work: Pin<&mut F>,
     ) -> F::Output {
-        self.pacer(table, kind).run(work, drop).await
+        self.pacer(table, kind).run(pin!(reading_for(table, work)), drop).await
     }
 
     /// Returns the tables whose requests keep going badly, the worst first.
@@ -238,7 +238,13 @@ impl NodeAdmission {
             hash.and_then(|hash| holders_of(&table.row.partitions, (hash, hash)).first());
         let lane = id_of((table.storage_id().0, kind, partition.map(|it| it.group_id.0)));
         let origin = caller.origin.map(|origin| origin.0);
-        let request = Request { lane, key, caller: id_of(caller.name), origin };
+        let request = Request {
+            lane,
+            key,
+            caller: id_of(caller.name),
+            size_bytes: caller.size_bytes,
+            origin,
+        };
         let mut watch = Watch::begin(self, table, kind);
         match self.admission.admit(request, REQUEST_TIMEOUT).await {
             Ok(ticket) => {
@@ -276,45 +282,17 @@ impl Admitted<'_> {
         let watch = &mut self.watch;
         let pacer = watch.node.pacer(watch.table.storage_id(), watch.kind);
         watch.enter(Stage::Processor, Duration::ZERO);
-        let paced = pacer.run(work, |busy| watch.enter(current_stage(), busy));
-        let result = tracked(paced).await;
-        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Answered);
+        let work = pin!(reading_for(watch.table.storage_id(), work));
+        let result = tracked(pacer.run(work, |busy| watch.enter(current_stage(), busy))).await;
+        let outcome = result.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Answered);
         self.watch.end = Ok(outcome);
-        let mut is_convoy = false;
-        if result.as_ref().is_err_and(|error| self.has_waited_for_locks_in_vain(error)) {
-            self.watch.end = Ok(Outcome::TimedOut);
-            self.watch.times = StageTimes::only(Stage::Locks, self.watch.arrived.elapsed());
-            // Waiters hold other locks. So many of them keep each other from committing, unless the lane limits them.
-            is_convoy = self.watch.node.transactions.load(Ordering::Relaxed) >= CONVOY_MIN;
-        }
-        if self.watch.stage == Stage::Memory && result.as_ref().is_err_and(ApiError::is_throttled) {
-            self.watch.end = Err(Refusal::Full);
-        }
-        if result.as_ref().is_err_and(is_throttled_for_disks) {
-            // The refusal has replaced a long wait. Counting that wait makes the finding name the disk.
-            self.watch.times.add(Stage::Compaction, SLOW);
-            self.watch.end = Err(Refusal::Overloaded);
-        }
-        // A page has no deadline once it runs. One that is answered after the deadline proves overload as a failure would.
-        let is_late = self.watch.arrived.elapsed() >= self.waited() + REQUEST_TIMEOUT;
-        let is_lost = is_convoy || (is_late && result.is_ok());
-        self.ticket.end(if is_lost { Outcome::TimedOut } else { outcome });
+        self.ticket.end(outcome);
         result
-    }
-
-    fn has_waited_for_locks_in_vain(&self, error: &ApiError) -> bool {
-        let mut codes = error.cancellation_reasons.iter().map(|reason| reason.code);
-        self.watch.kind == Kind::TransactWrite
-            && self.watch.arrived.elapsed() >= self.waited() + SLOW
-            && codes.any(|code| code == CancellationCode::TransactionConflict)
     }
 }
 
 impl<'a> Watch<'a> {
     fn begin(node: &'a NodeAdmission, table: &'a Table, kind: Kind) -> Self {
-        if kind == Kind::TransactWrite {
-            node.transactions.fetch_add(1, Ordering::Relaxed);
-        }
         let arrived = Instant::now();
         Self {
             node,
@@ -351,9 +329,13 @@ impl<'a> Watch<'a> {
 
     fn trouble(&self, age: Duration) -> Option<BadOutcome> {
         match self.end {
-            Err(_) => Some(BadOutcome::Refused),
-            Ok(Outcome::TimedOut) => Some(BadOutcome::Failed),
-            Ok(Outcome::Abandoned) => (age >= ABANDONED_AFTER).then_some(BadOutcome::Abandoned),
+            Err(_) | Ok(Outcome::GaveUp(Wait::Memory | Wait::Compaction)) => {
+                Some(BadOutcome::Refused)
+            }
+            Ok(Outcome::Failed | Outcome::GaveUp(Wait::Answer | Wait::Lock)) => {
+                Some(BadOutcome::Failed)
+            }
+            Ok(Outcome::Abandoned) => (age >= CLIENT_TIMEOUT_MIN).then_some(BadOutcome::Abandoned),
             Ok(Outcome::Answered | Outcome::Rejected) => {
                 // A page or a search may take long by itself.
                 let is_long = matches!(self.kind, Kind::Query | Kind::Scan | Kind::Search);
@@ -368,34 +350,28 @@ impl<'a> Watch<'a> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        if self.kind == Kind::TransactWrite {
-            self.node.transactions.fetch_sub(1, Ordering::Relaxed);
-        }
-        if let Some(trouble) = self.trouble(self.arrived.elapsed()) {
-            self.enter(Stage::Other, Duration::ZERO);
-            let mut troubles = self.node.troubles.lock();
-            troubles.note(
-                &self.table.row.name,
-                trouble,
-                &self.times,
-                self.arrived..self.stage_began,
-            );
-        }
+        let age = self.arrived.elapsed();
+        let Some(trouble) = self.trouble(age) else { return };
+        self.enter(Stage::Other, Duration::ZERO);
+        // The leader has seen these waits, and this node has not. A refusal in place of a wait counts as a slow request.
+        let times = match self.end {
+            Ok(Outcome::GaveUp(Wait::Lock)) => &StageTimes::only(Stage::Locks, age),
+            Ok(Outcome::GaveUp(Wait::Compaction)) => {
+                &StageTimes::only(Stage::Compaction, age.max(SLOW))
+            }
+            _ => &self.times,
+        };
+        let lasted = self.arrived..self.stage_began;
+        self.node.troubles.lock().note(&self.table.row.name, trouble, times, lasted);
     }
 }
 
-fn is_throttled_for_disks(error: &ApiError) -> bool {
-    error.throttling_reasons.iter().any(|it| it.reason == stator_core::disks::THROTTLING_REASON)
-}
-
-fn outcome_of(error: &ApiError) -> Outcome {
-    match error.code {
-        ErrorCode::InternalServerError => Outcome::TimedOut,
-        ErrorCode::ConditionalCheckFailedException
-        | ErrorCode::DuplicateItemException
-        | ErrorCode::TransactionCanceledException => Outcome::Answered,
-        _ => Outcome::Rejected,
-    }
+/// Lets the reads of `work` take the turns of `table` at the disk.
+fn reading_for<F: Future>(
+    table: StorageId,
+    mut work: Pin<&mut F>,
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| Reader(table.owner().0).run(|| work.as_mut().poll(context)))
 }
 
 /// Returns the error for a refusal. A hot item gets DynamoDB's reason for a hot partition. DynamoDB has none for a whole cluster.

@@ -16,12 +16,12 @@ use stator_group::locks::Owner;
 use stator_group::outcome::Decision;
 use stator_group::requests::latch_key;
 use stator_group::transaction_rows::lock_write;
-use stator_model::error::ApiError;
 use tokio::time::Instant;
 
 use super::Transactions;
 use super::coordinate::deciding;
 use super::decide::{Denial, ReadyAction, keys_of, payer_of};
+use super::gather::cancelled;
 use super::participate::COMMAND_SIZE_BYTES_MAX;
 use super::running::Registration;
 
@@ -66,7 +66,7 @@ impl Transactions {
             }
             (Reply::Denied(denial), proof) => {
                 let error = match proof.confirm(denial, deadline).await? {
-                    Denial::Cancelled(reasons) => ApiError::transaction_canceled(reasons),
+                    Denial::Cancelled(reasons) => cancelled(reasons),
                     Denial::Refused(error) => error,
                 };
                 Err(Refusal::api(&error))

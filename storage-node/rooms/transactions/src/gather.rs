@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use stator_catalog::message::Refusal;
 use stator_catalog::message::transactions::{ActionMessage, Charge, Prepared};
 use stator_core::routing::RouteError;
-use stator_model::error::{ApiError, CancellationReason};
+use stator_model::error::{ApiError, CancellationCode, CancellationReason, Wait};
 use stator_replication::GroupId;
 
 use super::not_executed;
@@ -57,9 +57,18 @@ pub(super) fn gather(
     }
     match refusal {
         Some(refusal) => Err(refusal),
-        None if is_cancelled => Err(Refusal::api(&ApiError::transaction_canceled(reasons))),
+        None if is_cancelled => Err(Refusal::api(&cancelled(reasons))),
         None => Ok((stamps, charges)),
     }
+}
+
+/// Returns the error of a cancelled write transaction. Conflicts alone cancel it only after a wait for locks (ADR 0069).
+pub(super) fn cancelled(reasons: Vec<CancellationReason>) -> ApiError {
+    let has_waited = reasons.iter().all(|reason| {
+        matches!(reason.code, CancellationCode::None | CancellationCode::TransactionConflict)
+    });
+    let error = ApiError::transaction_canceled(reasons);
+    if has_waited { error.after(Wait::Lock) } else { error }
 }
 
 fn put_in_place<T>(all: &mut [T], places: &[usize], own: impl IntoIterator<Item = T>) {

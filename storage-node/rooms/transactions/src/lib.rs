@@ -195,5 +195,5 @@ impl Transactions {
 
 /// Nothing was executed, and the client may repeat the transaction.
 fn not_executed() -> ApiError {
-    ApiError::internal("The transaction was not executed")
+    ApiError::timed_out("The transaction was not executed")
 }

@@ -26,7 +26,8 @@ impl Turns {
     /// # Errors
     /// ThrottlingException if there is none by `until`, or if the searches overload the node.
     pub(crate) async fn take(&self, table: &str, until: Instant) -> Result<Turn, ApiError> {
-        let request = Request { lane: 0, key: None, caller: id_of(table), origin: None };
+        let request =
+            Request { lane: 0, key: None, caller: id_of(table), size_bytes: 0, origin: None };
         let ticket = self.0.admit(request, until - Instant::now()).await;
         ticket.map(Turn).map_err(|_| ApiError::new(ErrorCode::ThrottlingException, OVERLOADED))
     }

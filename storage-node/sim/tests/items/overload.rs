@@ -1,7 +1,8 @@
 //! Invariant 15: above its capacity a cluster keeps serving, refuses the rest, and recovers.
 //!
-//! Simulated work takes no time, so each request here costs [`COST`] on the processor of the node that leads its partition. Clients
-//! arrive at a fixed rate, wait for one second, and try three times. They pass admission control as the API does.
+//! Simulated work takes no time, so each request here costs [`COST`] on the processor of the node that leads its partition. A refusal
+//! costs [`REFUSAL_COST`] on the node that was called. Clients arrive at a fixed rate, wait for one second, and try three times.
+//! They pass admission control as the API does.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -17,7 +18,7 @@ use stator_core::routing::REQUEST_TIMEOUT;
 use stator_database::Database;
 use stator_formats::FormatLevel;
 use stator_kit::rng::RandomSource as _;
-use stator_model::error::{ApiError, CancellationReason};
+use stator_model::error::{ApiError, CancellationReason, Wait};
 use stator_throughput::admission::{Caller, Kind, Scope};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 
 const COST: Duration = Duration::from_millis(40);
+const REFUSAL_COST: Duration = Duration::from_millis(2);
 /// Requests a second, on three processors. One group has two of a table's four partitions, so its leader is overloaded first.
 const CAPACITY: f64 = 75.0;
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,6 +80,7 @@ impl History {
     ) -> Option<Result<(), ApiError>> {
         let put = write(table, key, Some(&[]));
         let (server, processors) = (Arc::clone(node), Arc::clone(&self.processors));
+        let own = self.nodes.nodes.iter().position(|it| Arc::ptr_eq(it, node)).unwrap();
         let call = async move {
             let group = put.table.partition_for(&put.key)?.group_id;
             let processor = &processors[GROUPS.iter().position(|it| *it == group).unwrap()];
@@ -85,14 +88,22 @@ impl History {
                 .throughput
                 .admission
                 .admit(&put.table, Kind::Write, Scope::Item(&put.key), Caller::default())
-                .await?;
+                .await;
+            if admitted.is_err() {
+                // The node takes this time from its other work, and does not let the refusal wait for that.
+                let processors = Arc::clone(&processors);
+                server.cluster.tasks.spawn("refusal", async move {
+                    let _busy = processors[own].lock().await;
+                    sleep(REFUSAL_COST).await;
+                });
+            }
             let work = pin!(async {
                 let busy = processor.lock().await;
                 sleep(COST).await;
                 drop(busy);
                 server.items.write(&put, Instant::now() + REQUEST_TIMEOUT).await.map(drop)
             });
-            admitted.run(work).await
+            admitted?.run(work).await
         };
         if self.bug == Bug::ServesDepartedClients {
             let answer = node.cluster.tasks.spawn_with_result("request", call);
@@ -251,7 +262,8 @@ fn a_few_transactions_that_wait_for_locks_in_vain_are_reported_and_not_throttled
                 admission.admit(&table, Kind::TransactWrite, Scope::Table, Caller::default());
             let wait = pin!(async {
                 sleep(history.nodes.random.jitter(TIMEOUT) + TIMEOUT / 2).await;
-                let conflict = ApiError::transaction_canceled(vec![CancellationReason::conflict()]);
+                let conflict = ApiError::transaction_canceled(vec![CancellationReason::conflict()])
+                    .after(Wait::Lock);
                 if wins { Ok(()) } else { Err(conflict) }
             });
             admitted.await?.run(wait).await
