@@ -216,7 +216,8 @@ impl Indexes {
             if batch.records.is_empty() {
                 return Ok(());
             }
-            if batch.records.len() > 1 && !batch.is_full {
+            // Where reads wait for the index, the pause would be their latency.
+            if batch.records.len() > 1 && !batch.is_full && self.index_wait.is_zero() {
                 sleep_until(began + BUSY_INTERVAL).await;
             }
             taken = Some(batch);
