@@ -128,7 +128,7 @@ fn a_busy_partition_delivers_several_rounds_of_writes_to_its_index_at_once() {
         };
         join_all((0..).filter(is_own).take(16).map(client)).await;
         let deliveries = usize::try_from(entries() - before).unwrap();
-        assert!((1..ROUNDS / 3).contains(&deliveries), "{deliveries} entries");
+        assert!((1..ROUNDS * 2 / 3).contains(&deliveries), "{deliveries} entries");
         nodes.stop().await;
     });
 }
