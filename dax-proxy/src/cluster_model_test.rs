@@ -552,10 +552,10 @@ fn seeds() -> u64 {
 fn every_mistake_is_caught() {
     for (mistake, pinned) in [
         (Mistake::ChangesAreNotCarriedOut, 0),
-        (Mistake::LeasesLastTooLong, 2),
+        (Mistake::LeasesLastTooLong, 0),
         (Mistake::SilenceIsConsent, 0),
-        (Mistake::SessionsBeginWithWhatWasHeld, 8),
-        (Mistake::NothingIsReplayed, 10),
+        (Mistake::SessionsBeginWithWhatWasHeld, 17),
+        (Mistake::NothingIsReplayed, 1),
         (Mistake::FillsReadAnyReplica, 0),
         (Mistake::WritesEndNoPages, 0),
     ] {

@@ -464,5 +464,5 @@ fn a_copy_without_the_last_writes_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_hand_over_in_the_middle_of_a_transaction_is_caught() {
-    is_caught(Fault::HandedOverLocked, 12);
+    is_caught(Fault::HandedOverLocked, 4);
 }
