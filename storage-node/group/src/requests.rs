@@ -137,11 +137,8 @@ impl Leader {
         if let Some((partition_id, _)) = &message.item {
             self.check_fence(*partition_id)?;
             match self.known(*partition_id)? {
-                // The successor has got its requests already.
-                Known::Ended(_) => return Ok(Finality::Superseded),
-                Known::Retired => {
-                    return self.confirm(Unconfirmed::new(Finality::Final), deadline).await;
-                }
+                // A successor has got its requests already, and an SDK's earlier attempt can still reach it.
+                Known::Ended(_) | Known::Retired => return Ok(Finality::Superseded),
                 Known::New | Known::Open { .. } => {}
             }
         }

@@ -140,7 +140,9 @@ impl Cluster {
             },
             Err(error) => (!ends_only_its_attempt(error)).then_some(REFUSED),
         };
-        let finality = match outcome.and_then(|outcome| write.finalizer(outcome)) {
+        let message = outcome.and_then(|outcome| write.finalizer(outcome));
+        let item = message.as_ref().and_then(|message| message.item.clone());
+        let finality = match message {
             Some(message) => self.finalize(message, deadline).await,
             None => None,
         };
@@ -148,7 +150,16 @@ impl Cluster {
             Some(Finality::Final) => answer.map_err(WriteError::Final),
             Some(Finality::Superseded) => {
                 let again = Box::pin(write.send(&mut is_unknown, deadline)).await;
-                again.map_err(|error| unknown(Some(error)))
+                let again = again.map_err(|error| unknown(Some(error)))?;
+                // If the partition has ended, the caller's earlier attempt can still reach its successor.
+                let message = W::unlogged(&again).and_then(|outcome| write.finalizer(outcome));
+                let Some(message) = message.filter(|message| message.item != item) else {
+                    return Ok(again);
+                };
+                match self.finalize(message, deadline).await {
+                    Some(Finality::Final) => Ok(again),
+                    Some(Finality::Superseded) | None => Err(unknown(None)),
+                }
             }
             None if is_unknown => Err(unknown(answer.err())),
             // The caller knows that its earlier attempt had no answer.

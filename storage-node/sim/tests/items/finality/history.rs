@@ -265,6 +265,13 @@ fn no_message_takes_effect_after_its_answer() {
     assert_final(0);
 }
 
+/// In this history a partition ends between a retry that changes nothing and the logging of its answer.
+#[test]
+#[ignore = "cargo xtask test --extended"]
+fn a_retry_that_changes_nothing_is_final_although_its_partition_ends() {
+    assert_final(11);
+}
+
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn no_message_takes_effect_after_its_answer_in_any_history() {
