@@ -143,7 +143,7 @@ impl Cluster {
         let message = outcome.and_then(|outcome| write.finalizer(outcome));
         let item = message.as_ref().and_then(|message| message.item.clone());
         let finality = match message {
-            Some(message) => self.finalize(message, deadline).await,
+            Some(message) => self.finalize(message, deadline).await?,
             None => None,
         };
         match finality {
@@ -156,27 +156,35 @@ impl Cluster {
                 let Some(message) = message.filter(|message| message.item != item) else {
                     return Ok(again);
                 };
-                match self.finalize(message, deadline).await {
+                match self.finalize(message, deadline).await? {
                     Some(Finality::Final) => Ok(again),
                     Some(Finality::Superseded) | None => Err(unknown(None)),
                 }
             }
             None if is_unknown => Err(unknown(answer.err())),
-            // The caller knows that its earlier attempt had no answer.
+            // The answer ends only this attempt, or a node of release 0.5 can log none. The caller
+            // knows that its earlier attempt had no answer.
             None => answer.map_err(WriteError::Final),
         }
     }
 
-    /// Has the group log an answer. `None` if it could not.
+    /// Has the group log an answer. `None` if its leader is of release 0.5, and cannot.
+    ///
+    /// # Errors
+    /// A 500 if the group has not logged it by the deadline.
     #[boxed]
-    async fn finalize(&self, message: FinalizeMessage, deadline: Instant) -> Option<Finality> {
+    async fn finalize(
+        &self,
+        message: FinalizeMessage,
+        deadline: Instant,
+    ) -> Result<Option<Finality>, WriteError> {
         if !self.has_older_leader(message.group, deadline).await {
-            return self.route(&message, deadline).await.ok();
+            return self.route(&message, deadline).await.map(Some).map_err(|_| unknown(None));
         }
-        // That leader can log no answer. But a request that took effect needs none.
-        let replica = &self.groups.get(message.group)?.replica;
-        replica.follower_read_index(deadline).await;
-        replica.remembers(message.request_id).then_some(Finality::Superseded)
+        // A request that took effect needs no logged answer.
+        let Some(local) = self.groups.get(message.group) else { return Ok(None) };
+        local.replica.follower_read_index(deadline).await;
+        Ok(local.replica.remembers(message.request_id).then_some(Finality::Superseded))
     }
 
     /// Logs an answer as the leader of its group, under the latch that the request itself takes.

@@ -4,21 +4,23 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use stator_catalog::Table;
 use stator_catalog::message::WriteMessage;
+use stator_catalog::message::finality::FinalizeMessage;
 use stator_core::options::Upkeep;
-use stator_core::routing::finality::{NamedCall, WriteError};
+use stator_core::routing::finality::{ClientWrite, EarlierAttempts, NamedCall, WriteError};
 use stator_database::Database;
 use stator_engine::{Direction, Keyspace};
 use stator_formats::FormatLevel;
 use stator_group::faults::{self, Fault};
 use stator_harness::{GROUPS, Surroundings, TestNodes, simulate, write};
 use stator_model::error::{ApiError, ErrorCode};
-use stator_replication::GroupId;
+use stator_replication::{GroupId, RequestId};
 use stator_reshape::plan::Shape;
 use stator_table::ReturnValues;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{NAME, add, attempt, count, lock, parsed, soon};
 
@@ -99,6 +101,44 @@ fn only_a_retry_logs_its_failed_condition_and_no_attempt_succeeds_afterwards() {
         node.items.write(&write(&table, "a", None), soon()).await.unwrap();
         assert_eq!(take(3, false).await, Err(ErrorCode::InternalServerError));
         assert_eq!(count(node, &table, "a").await, None);
+        nodes.stop().await;
+    });
+}
+
+/// A write whose condition fails just at its deadline, so that no time is left to log that.
+struct FailsAtDeadline;
+
+impl ClientWrite for FailsAtDeadline {
+    type Output = ();
+
+    async fn send(&mut self, _is_unknown: &mut bool, deadline: Instant) -> Result<(), ApiError> {
+        tokio::time::sleep_until(deadline).await;
+        Err(ApiError::conditional_check_failed(None))
+    }
+
+    fn unlogged((): &()) -> Option<Bytes> {
+        None
+    }
+
+    fn finalizer(&self, outcome: Bytes) -> Option<FinalizeMessage> {
+        let (group, request_id) = (GROUPS[0], RequestId(1));
+        Some(FinalizeMessage { group, request_id, item: None, outcome, deadline_millis: 0 })
+    }
+}
+
+#[test]
+fn a_retry_whose_failed_condition_cannot_be_logged_is_unknown() {
+    simulate(async {
+        let (nodes, _) = begin(Surroundings::default()).await;
+        for node in &nodes.nodes {
+            let answer = async |earlier| {
+                node.cluster.write_finally(&mut FailsAtDeadline, earlier, soon()).await
+            };
+            let first = answer(EarlierAttempts::None).await;
+            assert!(matches!(first, Err(WriteError::Final(_))), "{first:?}");
+            let retry = answer(EarlierAttempts::OfCaller).await;
+            assert!(matches!(retry, Err(WriteError::Unknown(_))), "{retry:?}");
+        }
         nodes.stop().await;
     });
 }
