@@ -13,6 +13,7 @@
 //! [`ChooseStateResponse`]. `POST /v1/trust-clock` answers [`TrustClockResponse`].
 //! `POST /v1/tables/{name}/trim-stream/preview` answers [`TrimPreview`], and `POST /v1/tables/{name}/trim-stream` answers [`TrimResponse`].
 //! `POST /v1/tables/{name}/pack` answers [`PackResponse`].
+//! `POST /v1/table-prefixes` takes [`TablePrefixesRequest`], and `POST /v1/keys/sessions` takes [`SessionKeyRequest`].
 //!
 //! Requests are signed with SigV4 for the service `stator-admin`. New releases only add members, and readers ignore
 //! members that they do not know.
@@ -34,6 +35,7 @@ mod restored;
 mod rollback;
 mod scrub;
 mod space;
+mod tenants;
 pub mod text;
 mod versions;
 mod world;
@@ -63,6 +65,7 @@ pub use space::{
     SpaceKind, SpaceStatus, SpaceUse, StreamReader, TrimPreview, TrimPreviewRequest, TrimRequest,
     TrimResponse,
 };
+pub use tenants::{SessionKeyRequest, TablePrefix, TablePrefixesRequest};
 pub use versions::{ItemVersion, VersionCause, VersionsPage, VersionsRequest};
 pub use world::{ClockJump, ReplaceNodeRequest, Stranger, TrustClockResponse};
 
@@ -100,6 +103,9 @@ pub struct ClusterStatus {
     /// Encryption at rest. Absent from a release that does not report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionStatus>,
+    /// The prefixes of teams with their quotas, in alphabetical order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub table_prefixes: Vec<TablePrefix>,
     /// What is wrong, the worst first. Absent from a release that does not report it; [`diagnose`] computes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,
@@ -254,6 +260,9 @@ pub struct NodeStatus {
     /// The tables whose global indexes lag: the five worst.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub index_lags: Vec<IndexLag>,
+    /// The seconds of writes that the backup store lacks, in the worst group that the node leads. Absent if it archives none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive_age_seconds: Option<u64>,
 }
 
 fn is_zero(number: &u64) -> bool {

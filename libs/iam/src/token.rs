@@ -2,6 +2,9 @@
 //!
 //! A token is `KEY_ID.BASE64URL(nonce, AES-256-GCM(JSON))`. The id of the token key starts with the version of this format.
 //! The session's access key id selects the AES key, and the account is the associated data.
+//!
+//! A cluster generates and rotates its own keys, and no backup has them. An administrator can *pin* a key instead. A restored cluster
+//! that is given the same key accepts the sessions of the lost one.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -23,6 +26,8 @@ use crate::{Change, Directory, Seed, WebIdentity, ids};
 pub const TOKEN_LENGTH_MAX: usize = 6_000;
 
 pub(crate) const SESSION_SECONDS_MAX: u64 = 12 * HOUR;
+/// The start of the id of a pinned key. No generated id has a zero.
+const PINNED: &str = "ST10";
 const ROTATION_SECONDS: u64 = 24 * HOUR;
 /// A new key waits until every node and cache has it.
 const PUBLICATION_SECONDS: u64 = HOUR;
@@ -45,6 +50,20 @@ pub(crate) struct Token {
 }
 
 impl Directory {
+    /// Returns the change that makes `secret` the key of new session tokens. There is none if it is that key already.
+    ///
+    /// The tokens of earlier keys stay valid until they expire. From then on, the cluster rotates no key by itself.
+    #[must_use]
+    pub fn pin_token_key(&self, secret: &str, now: SystemTime) -> Vec<Change> {
+        let seed: Seed = ids::derive(secret.as_bytes(), "pinned token key");
+        let (id, keys) = (ids::unique_id(&seed, PINNED), self.token_keys());
+        if keys.last().is_some_and(|(newest, _)| *newest == id) {
+            return Vec::new();
+        }
+        let after_newest = keys.last().map_or(0, |(_, key)| key.created + 1);
+        vec![key_of(&seed, &id, time::seconds(now).max(after_newest))]
+    }
+
     /// The changes that create, rotate and retire token keys. Usually there are none.
     #[must_use]
     pub fn maintain(&self, now: SystemTime, seed: &Seed) -> Vec<Change> {
@@ -57,7 +76,8 @@ impl Directory {
             .map(|(id, _)| Change::delete(format!("{TOKEN_KEY_ROWS}{id}")))
             .collect();
         // A key that a wrong clock dated far ahead must not stop the rotation.
-        let is_due = keys.iter().all(|(_, key)| now.abs_diff(key.created) >= ROTATION_SECONDS);
+        let is_old = |key: &Secret| now.abs_diff(key.created) >= ROTATION_SECONDS;
+        let is_due = keys.iter().all(|(id, key)| is_old(key) && !id.starts_with(PINNED));
         if is_due && self.all(EntityKind::Role).next().is_some() {
             changes.push(new_key(now, seed));
         }
@@ -73,9 +93,10 @@ impl Token {
         seed: &Seed,
     ) -> Result<String> {
         let keys = directory.token_keys();
-        let published = keys
-            .iter()
-            .rposition(|(_, key)| self.issued.saturating_sub(key.created) >= PUBLICATION_SECONDS);
+        // A pinned key cannot wait, or the sessions of its first hour would end with the cluster.
+        let published = keys.iter().rposition(|(id, key)| {
+            id.starts_with(PINNED) || self.issued.saturating_sub(key.created) >= PUBLICATION_SECONDS
+        });
         let (id, key) = keys.get(published.unwrap_or(0)).ok_or_else(|| {
             error!(ServiceUnavailable, "The cluster has no key for session tokens yet. Try again.")
         })?;
@@ -115,8 +136,12 @@ pub(crate) fn packed_percent(token: &str) -> usize {
 }
 
 pub(crate) fn new_key(created: u64, seed: &Seed) -> Change {
+    key_of(seed, &ids::unique_id(seed, "ST1"), created)
+}
+
+fn key_of(seed: &Seed, id: &str, created: u64) -> Change {
     let secret = URL_SAFE_NO_PAD.encode(ids::derive::<32>(seed, "token key"));
-    Change::put_secret(TOKEN_KEY_ROWS, &ids::unique_id(seed, "ST1"), &Secret { created, secret })
+    Change::put_secret(TOKEN_KEY_ROWS, id, &Secret { created, secret })
 }
 
 fn cipher(key: &Secret, access_key_id: &str) -> LessSafeKey {

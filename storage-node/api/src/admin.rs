@@ -13,6 +13,7 @@ mod permission;
 mod replication;
 mod restore;
 mod streams;
+mod teams;
 mod versions;
 
 use std::sync::{Arc, OnceLock};
@@ -98,6 +99,8 @@ impl Admin {
             .route("/v1/keys/adopt", ManageKeys, post(keys::adopt))
             .route("/v1/keys/rotate", ManageKeys, post(keys::rotate_of_cluster))
             .route("/v1/tables/{name}/rotate-key", ManageKeys, post(keys::rotate_of_table))
+            .route("/v1/keys/sessions", ManageKeys, post(teams::set_session_key))
+            .route("/v1/table-prefixes", ManageQuotas, post(teams::set_prefixes))
             .route("/v1/scrub", Scrub, post(scrub))
             .route("/v1/tables/{name}/partitions", Read, get(partitions))
             .route("/v1/tables/{name}/pack", PackTable, post(pack_table))

@@ -200,6 +200,28 @@ impl<'a> Gate<'a> {
         self.pass(self.authorizer.on_resource(action, &arn, Facts::default(), None))
     }
 
+    /// Checks that the caller may do `action`, which lists the resources `table/NAME{suffix}`. Returns the starts of the names that it
+    /// may see: the empty one, or else the table prefixes to which its permission is limited.
+    ///
+    /// # Errors
+    /// AccessDeniedException.
+    pub(super) fn authorize_names(
+        &self,
+        action: &str,
+        suffix: &str,
+    ) -> Result<(Call<'a>, Vec<String>), ApiError> {
+        let (region, account) = (self.region(), self.account_id());
+        let decide = |start: &str| {
+            let arn = format!("arn:aws:dynamodb:{region}:{account}:table/{start}*{suffix}");
+            self.authorizer.on_resource(action, &arn, Facts::default(), None)
+        };
+        let Err(denial) = decide("") else { return Ok((self.call.clone(), vec![String::new()])) };
+        let state = self.call.database.cluster.catalog().current();
+        let prefixes = state.prefixes.all.iter().map(|row| row.prefix.clone());
+        let own = Vec::from_iter(prefixes.filter(|prefix| decide(prefix).is_ok()));
+        Ok((self.pass(if own.is_empty() { Err(denial) } else { Ok(()) })?, own))
+    }
+
     /// Authorizes `action` on the ARN `resource`, with `facts` for the conditions of policies.
     pub(super) fn authorize_with(
         &self,
@@ -437,6 +459,12 @@ impl<'a> Call<'a> {
     pub(super) async fn control(&self, operation: ControlOperation) -> Result<Bytes, ApiError> {
         let cluster = &self.database.cluster;
         cluster.control_for(self.named(), operation, self.body.clone(), self.deadline).await
+    }
+
+    /// Whether the table `name` has a prefix whose rules bind the caller. They bind everybody but administrators.
+    pub(super) fn is_confined(&self, name: &str) -> bool {
+        !self.requester.identity.is_administrator()
+            && self.database.cluster.catalog().current().prefixes.of(name).is_some()
     }
 
     /// Counts the `ConsumedCapacity` of an answer as usage of the table, which the request has `given` by name or ARN.

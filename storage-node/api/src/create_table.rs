@@ -23,5 +23,9 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     if let Some(policy) = &request.resource_policy {
         check_enforceable(&authorize(Operation::PutResourcePolicy)?, policy).await?;
     }
-    call.control(ControlOperation::CreateTable).await
+    let operation = match call.is_confined(&request.settings.table_name) {
+        true => ControlOperation::CreateTeamTable,
+        false => ControlOperation::CreateTable,
+    };
+    call.control(operation).await
 }

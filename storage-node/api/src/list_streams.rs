@@ -11,14 +11,21 @@ use super::streams::stream_arn;
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListStreamsRequest::parse(gate.body())?;
     let table = request.table_name.as_deref().map(|given| gate.table_name(given)).transpose()?;
-    let pattern = format!("table/{}/stream/*", table.unwrap_or("*"));
-    let call = gate.authorize_listing(Operation::ListStreams.action(), &pattern)?;
+    let action = Operation::ListStreams.action();
+    let (call, starts) = match table {
+        Some(name) => {
+            let call = gate.authorize_listing(action, &format!("table/{name}/stream/*"))?;
+            (call, vec![name.to_owned()])
+        }
+        None => gate.authorize_names(action, "/stream/*")?,
+    };
     newest_catalog(&call).await?;
     let mut streams: Vec<StreamSummary> = call
         .database
         .streams
         .streams(table)
         .iter()
+        .filter(|source| starts.iter().any(|start| source.table_name.starts_with(start)))
         .map(|source| StreamSummary {
             stream_arn: stream_arn(&call, source),
             table_name: source.table_name.clone(),

@@ -11,7 +11,7 @@ use super::request::newest_catalog;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = ListTablesRequest::parse(gate.body())?;
-    let call = gate.authorize_listing(Operation::ListTables.action(), "table/*")?;
+    let (call, starts) = gate.authorize_names(Operation::ListTables.action(), "")?;
     newest_catalog(&call).await?;
     let state = call.database.cluster.catalog().current();
     // People call ListTables to wait for a new node, so it must not answer before CreateTable can.
@@ -23,6 +23,7 @@ pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
         None => Bound::Unbounded,
     };
     let rest = state.tables.range::<str, _>((after, Bound::Unbounded));
+    let rest = rest.filter(|(name, _)| starts.iter().any(|start| name.starts_with(start)));
     let mut rest = rest.filter(|(_, table)| !table.row.is_hidden());
     let names: Vec<String> =
         rest.by_ref().take(request.page_length()).map(|(name, _)| name.to_string()).collect();

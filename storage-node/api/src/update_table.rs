@@ -6,22 +6,27 @@ use stator_catalog::message::ControlOperation;
 use stator_catalog::table::table_arn;
 use stator_model::error::ApiError;
 use stator_model::operations::{Operation, UpdateTableRequest};
+use stator_tables::prefixes::only_for_administrators;
 
 use super::call::Gate;
-use super::request::change_table;
 
 pub(super) async fn run(gate: &Gate<'_>) -> Result<Bytes, ApiError> {
     let request = UpdateTableRequest::parse(gate.body())?;
+    let name = gate.table_name(&request.table_name)?;
+    let call = gate.authorize_table(Operation::UpdateTable.action(), name)?;
+    let is_confined = call.is_confined(name);
     if !request.replica_updates.is_empty() || request.disassociation_protection_enabled.is_some() {
-        let call = gate.authorize_table(
-            Operation::UpdateTable.action(),
-            gate.table_name(&request.table_name)?,
-        )?;
+        if is_confined {
+            return Err(only_for_administrators("the replicas"));
+        }
         authorize_replicas(gate, &request)?;
         return Box::pin(call.database.global.update_replicas(&request)).await;
     }
-    let message = ControlOperation::UpdateTable;
-    change_table(gate, Operation::UpdateTable, &request.table_name, message).await
+    let operation = match is_confined {
+        true => ControlOperation::UpdateTeamTable,
+        false => ControlOperation::UpdateTable,
+    };
+    call.control(operation).await
 }
 
 /// Checks the caller's rights to the replicas that a request changes. Their Regions trust this one, and do not know the caller.

@@ -46,6 +46,7 @@ use self::rows::global::{PEERS_KEY, PeersRow};
 use self::rows::identities::{IDENTITY_PREFIX, IdentityRow, IdentityRows};
 use self::rows::keys::{DATA_KEY_PREFIX, DataKeyRow, data_key_key};
 use self::rows::parts::{PART_PREFIX, PartChanges, PartRow, part_id, parts_prefix};
+use self::rows::prefixes::{PREFIXES_KEY, PrefixesRow};
 use self::rows::{
     ARCHIVE_PREFIX, ArchiveRow, BACKUP_PREFIX, BackupIdRow, BackupRow, CLUSTER_KEY, COUNTERS_KEY,
     ClusterRow, CountersRow, DROPPED_PREFIX, DroppedRow, ENDING_PREFIX, EndingRow, FILES_PREFIX,
@@ -102,6 +103,8 @@ pub struct CatalogState {
     pub ending: Arc<BTreeSet<GroupId>>,
     /// The groups that coordinate tokens. `None` while the founding groups do.
     pub coordinators: Option<Arc<rows::CoordinatorsRow>>,
+    /// The table prefixes of teams, with their quotas.
+    pub prefixes: Arc<PrefixesRow>,
     /// The names whose node was replaced.
     pub replacements: Arc<BTreeMap<String, ReplacementRow>>,
     /// Deleted tables and indexes whose data is still being removed, by storage id.
@@ -125,6 +128,13 @@ pub struct CatalogState {
 }
 
 impl CatalogState {
+    /// Returns the tables whose names start with `prefix`, except those that are being deleted.
+    pub fn tables_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Table>> {
+        let from = self.tables.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let own = from.take_while(move |(name, _)| name.starts_with(prefix));
+        own.map(|(_, table)| table).filter(|table| table.row.status != TableStatusRow::Deleting)
+    }
+
     /// Returns the splits, moves and merges that are under way, each with its table.
     pub fn reshapes(&self) -> impl Iterator<Item = (&Arc<Table>, &rows::ReshapeRow)> {
         self.tables
@@ -327,6 +337,7 @@ fn with_rows(
             NODE_PREFIX => next.nodes = nodes(state)?,
             FORMING_KEY => next.forming = read(state, key)?,
             rows::COORDINATORS_KEY => next.coordinators = read(state, key)?.map(Arc::new),
+            PREFIXES_KEY => next.prefixes = Arc::new(read(state, key)?.unwrap_or_default()),
             COMPRESSION_PREFIX => {
                 take_row(
                     &mut next.compressions,
@@ -431,6 +442,7 @@ fn whole(
         keys: by_id(state, DATA_KEY_PREFIX, |row: &DataKeyRow| row.storage_id)?,
         forming: read(state, FORMING_KEY)?,
         coordinators: read(state, rows::COORDINATORS_KEY)?.map(Arc::new),
+        prefixes: Arc::new(read(state, PREFIXES_KEY)?.unwrap_or_default()),
         ending: Arc::new(ending.into_iter().map(|row| row.group_id).collect()),
         tables: Arc::new(tables),
         nodes: nodes(state)?,

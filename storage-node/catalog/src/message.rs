@@ -378,6 +378,12 @@ pub enum ControlOperation {
     AutoScaling,
     /// Moves to another master key, or rotates a data key. The body is a `KeysCommand` (`storage-node/rooms/encryption`) as JSON.
     Keys,
+    /// Replaces the table prefixes. The body is a `PrefixesRow`. This variant and all that follow need format level 5.
+    TablePrefixes,
+    /// CreateTable within a prefix, for a caller whom its quotas bind.
+    CreateTeamTable,
+    /// UpdateTable within a prefix, for a caller whom its quotas bind.
+    UpdateTeamTable,
 }
 
 impl ControlOperation {

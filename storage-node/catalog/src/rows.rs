@@ -20,6 +20,7 @@
 //! 0x13 | slot 1                 RecentRow      the keys of a recent change, see `../recent.rs`
 //! 0x14 | storage id 8           CompressionRow see `../class.rs`
 //! 0x15                          CoordinatorsRow the groups that coordinate tokens, see `layout.rs`
+//! 0x16                          PrefixesRow    the table prefixes of teams, see `prefixes.rs`
 //! 0x18, 0x19                    the backup store, see `store.rs`
 //! 0x1a | name                   an identity, see `identities.rs`
 //! 0x1d | target id 16           Target         a scalable target, see `auto_scaling.rs`
@@ -41,6 +42,7 @@ pub mod keys;
 mod layout;
 mod older;
 pub(crate) mod parts;
+pub mod prefixes;
 mod replacements;
 mod store;
 mod table_parts;

@@ -116,6 +116,7 @@ impl Cluster {
             // See `Backups::backup_store_status`.
             backup_store: None,
             encryption: Some(super::keys::encryption_status(&state, &master_keys)),
+            table_prefixes: state.prefixes.all.iter().cloned().map(Into::into).collect(),
             findings: None,
             under_replicated_groups: u32::try_from(under_replicated).unwrap_or(u32::MAX),
         }

@@ -27,6 +27,7 @@ use stator_model::operations::UpdateTableRequest;
 use stator_model::table::table_name_of;
 use stator_reshape::Reshaper;
 use stator_tables::plan::Planner;
+use stator_tables::prefixes;
 use stator_tables::unsupported::UnsupportedSettings;
 use stator_transfers::plan::plan_transfer;
 use tokio::time::Instant;
@@ -140,6 +141,15 @@ fn plan_operation(
     match operation {
         ControlOperation::CreateTable => planner.create(body, state, cluster, counters),
         ControlOperation::UpdateTable => planner.update(body, state, cluster, counters),
+        ControlOperation::CreateTeamTable => {
+            let change = planner.create(body, state, cluster, counters)?;
+            prefixes::check_create(body, state).map(|()| change)
+        }
+        ControlOperation::UpdateTeamTable => {
+            let change = planner.update(body, state, cluster, counters)?;
+            prefixes::check_update(body, state).map(|()| change)
+        }
+        ControlOperation::TablePrefixes => prefixes::plan(body, state),
         ControlOperation::DeleteTable => {
             planner.delete(body, state, cluster, |table| plan_last_backup(planner, table, state))
         }

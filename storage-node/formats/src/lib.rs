@@ -83,6 +83,8 @@ impl FormatLevel {
     pub const COORDINATORS: Self = Self(5);
     /// From this level on, a node can be asked for the activity of a table (ADR 0101).
     pub const ACTIVITY: Self = Self(5);
+    /// From this level on, the catalog has the table prefixes of teams, and all nodes enforce their quotas (ADR 0077).
+    pub const TABLE_PREFIXES: Self = Self(5);
 
     /// The newest level that this program reads and writes. Whoever raises it describes in `docs/internals/formats.md` what the
     /// level brings.

@@ -79,3 +79,32 @@ fn a_token_is_bounded_and_belongs_to_one_key() {
     let error = account.call(Some(&root()), &format!("$ASSUME{tags}")).unwrap_err();
     assert_eq!(error.code, ErrorCode::PackedPolicyTooLarge);
 }
+
+#[test]
+fn a_restored_cluster_with_the_pinned_key_accepts_the_sessions_of_the_lost_one() {
+    let pin = |account: &mut Account, secret: &str| {
+        let changes = account.directory.pin_token_key(secret, account.circumstances().now);
+        account.directory = account.directory.apply(changes);
+    };
+    let mut lost = with_role();
+    let earlier = lost.admin("$ASSUME");
+    pin(&mut lost, "one");
+    assert!(lost.holder(&earlier).is_some());
+    assert_eq!(lost.directory.pin_token_key("one", lost.circumstances().now), []);
+    let mut sessions = vec![lost.admin("$ASSUME")];
+    lost.now += 48 * 3_600;
+    lost.maintain();
+    sessions.push(lost.admin("$ASSUME"));
+
+    let mut restored = Account::new();
+    let backed_up = lost.directory.rows().filter(|(key, _)| !is_secret_row(key));
+    let change = |(key, value): (&str, &[u8])| stator_iam::Change {
+        key: key.to_owned(),
+        value: Some(value.to_vec()),
+    };
+    restored.directory = restored.directory.apply(backed_up.map(change));
+    pin(&mut restored, "another");
+    assert!(sessions.iter().all(|session| restored.holder(session).is_none()));
+    pin(&mut restored, "one");
+    assert!(sessions.iter().all(|session| restored.holder(session).is_some()));
+}

@@ -50,6 +50,7 @@ pub(super) enum Permission {
     ManageKeys,
     TrimStream,
     PackTable,
+    ManageQuotas,
     /// For requests that no handler takes.
     Other,
 }
@@ -73,6 +74,7 @@ impl Permission {
             Self::ManageKeys => "stator-admin:ManageKeys",
             Self::TrimStream => "stator-admin:TrimStream",
             Self::PackTable => "stator-admin:PackTable",
+            Self::ManageQuotas => "stator-admin:ManageQuotas",
             Self::Other => "stator-admin:Other",
         }
     }
@@ -242,13 +244,14 @@ async fn authenticate(guard: &Guard, parts: &Parts, body: &[u8]) -> Result<Reque
     Ok(caller.map_err(|error| not_verified(&error))?.requester)
 }
 
-/// Returns the request's parameters for the audit log: the members of the body, the method and the path.
+/// Returns the request's parameters for the audit log: the members of the body except a secret, the method and the path.
 fn parameters(parts: &Parts, body: &[u8]) -> stator_audit::Body {
     // Raw values, because a handler ignores an unknown member that `Value` would refuse.
     let mut members: BTreeMap<String, Option<Box<RawValue>>> =
         serde_json::from_str(&String::from_utf8_lossy(body)).unwrap_or_default();
     // Handlers ignore `Path` too, but the log would prefer it to `path`.
     members.retain(|name, _| !name.starts_with(char::is_uppercase));
+    members.remove("secret");
     members.insert("method".to_owned(), to_raw_value(parts.method.as_str()).ok());
     members.insert("path".to_owned(), to_raw_value(parts.uri.path()).ok());
     stator_audit::Body::Json(serde_json::to_vec(&members).unwrap_or_default().into())

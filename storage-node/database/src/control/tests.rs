@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use stator_catalog::message::ControlOperation;
+use stator_catalog::rows::prefixes::{PrefixRow, PrefixesRow};
 use stator_catalog::rows::{
     ClusterRow, CountersRow, FormatsRow, IndexStatusRow, Row as _, TableRow, TableStatusRow,
 };
@@ -37,6 +38,7 @@ struct Catalog {
     counters: CountersRow,
     row: Option<TableRow>,
     unsupported_settings: UnsupportedSettings,
+    prefixes: PrefixesRow,
 }
 
 impl Catalog {
@@ -46,6 +48,7 @@ impl Catalog {
             row: None,
             level: FormatLevel::FIRST,
             unsupported_settings: UnsupportedSettings::Store,
+            prefixes: PrefixesRow::default(),
         }
     }
 
@@ -76,6 +79,7 @@ impl Catalog {
             cluster: Some(cluster),
             formats: FormatsRow { level: self.level, demanded: self.level },
             tables: Arc::new(tables),
+            prefixes: Arc::new(self.prefixes.clone()),
             ..Default::default()
         };
         let planner = Planner {
@@ -261,4 +265,63 @@ fn a_stream_has_tags_apart_from_its_table() {
     let untag = untag.replace(r#""c""#, r#""a""#);
     catalog.run(ControlOperation::UntagResource, &untag).unwrap();
     assert!(catalog.row().settings.resource_policies.is_empty());
+}
+
+/// A catalog in which `orders` exists with 60 units, under these quotas.
+fn team(max_tables: Option<u64>, max_capacity_units: Option<u64>) -> Catalog {
+    let mut catalog = Catalog::empty();
+    let row = PrefixRow {
+        prefix: "ord".to_owned(),
+        max_tables,
+        max_capacity_units,
+        max_size_bytes: None,
+    };
+    catalog.prefixes.all.push(row);
+    catalog.run(ControlOperation::CreateTable, &plain("orders", &units(60))).unwrap();
+    catalog
+}
+
+fn units(most: i64) -> String {
+    format!(r#","OnDemandThroughput":{{"MaxReadRequestUnits":1,"MaxWriteRequestUnits":{most}}}"#)
+}
+
+fn plain(name: &str, more: &str) -> String {
+    format!(
+        r#"{{"TableName":"{name}","BillingMode":"PAY_PER_REQUEST","KeySchema":[{{"AttributeName":"pk","KeyType":"HASH"}}],
+        "AttributeDefinitions":[{{"AttributeName":"pk","AttributeType":"S"}}]{more}}}"#
+    )
+}
+
+#[test]
+fn a_team_creates_tables_only_within_its_quotas_and_without_foreign_settings() {
+    use ErrorCode::{AccessDeniedException as Denied, LimitExceededException as Exceeded};
+    let key = r#","SSESpecification":{"Enabled":true,"SSEType":"KMS","KMSMasterKeyId":"alias/a"}"#;
+    let warm = r#","WarmThroughput":{"ReadUnitsPerSecond":20000,"WriteUnitsPerSecond":20000}"#;
+    for (tables, capacity, request, expected) in [
+        (Some(2), Some(100), plain("ordinal", &units(40)), None),
+        (Some(1), None, plain("ordinal", ""), Some(Exceeded)),
+        (Some(1), None, plain("orders", ""), Some(ErrorCode::ResourceInUseException)),
+        (None, Some(100), plain("ordinal", &units(41)), Some(Exceeded)),
+        (None, Some(100), plain("ordinal", ""), Some(ErrorCode::ValidationException)),
+        (None, None, plain("ordinal", key), Some(Denied)),
+        (None, None, plain("ordinal", warm), Some(Denied)),
+    ] {
+        let answer = team(tables, capacity).run(ControlOperation::CreateTeamTable, &request);
+        assert_eq!(answer.err().map(|error| error.code), expected, "{request}");
+    }
+}
+
+#[test]
+fn a_team_above_its_quota_of_capacity_may_only_lower_it() {
+    let update = |more: &str| format!(r#"{{"TableName":"orders"{more}}}"#);
+    for (request, expected) in [
+        (update(&units(55)), None),
+        (update(r#","DeletionProtectionEnabled":true"#), None),
+        (update(&units(61)), Some(ErrorCode::LimitExceededException)),
+        (update(&units(-1)), Some(ErrorCode::ValidationException)),
+        (ADD.to_owned(), Some(ErrorCode::ValidationException)),
+    ] {
+        let answer = team(None, Some(50)).run(ControlOperation::UpdateTeamTable, &request);
+        assert_eq!(answer.err().map(|error| error.code), expected, "{request}");
+    }
 }

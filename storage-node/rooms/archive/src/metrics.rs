@@ -126,6 +126,12 @@ impl ArchiveMetrics {
         self.age.set(f64::from(bounded) / 1_000.0);
     }
 
+    /// Returns the archive lag of the led group that is furthest behind. `None` if this node archives no group.
+    pub fn age_seconds(&self, now_millis: u64) -> Option<u64> {
+        let oldest = self.through_millis.lock().values().copied().min()?;
+        Some(now_millis.saturating_sub(oldest) / 1_000)
+    }
+
     pub(crate) fn store_failed(&self, problem: &StoreError) {
         let kind = match problem {
             StoreError::Missing { .. } => "missing",

@@ -157,6 +157,16 @@ impl Identities {
         Err(busy())
     }
 
+    /// Makes all nodes encrypt new session tokens under `secret`: see [`Directory::pin_token_key`].
+    ///
+    /// # Errors
+    /// Those of [`Self::change`].
+    #[boxed]
+    pub async fn pin_token_key(&self, secret: &str, deadline: Instant) -> Result<(), ApiError> {
+        let now = self.cluster.clock.now();
+        self.change(deadline, &mut |keys| keys.directory.pin_token_key(secret, now)).await
+    }
+
     /// From now on, the catalog has rows of identities, even if it has no identity.
     #[boxed]
     pub async fn mark_in_use(&self) -> Result<(), ApiError> {

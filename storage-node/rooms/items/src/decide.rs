@@ -65,6 +65,8 @@ pub trait Knowledge {
     fn backlog(&self, led: &LedPartition) -> Result<(), ApiError>;
     /// Reads the item as it is stored. `None` if there is none.
     fn item(&self, led: &LedPartition) -> Result<Option<StoredItem>, Refusal>;
+    /// Whether the table's prefix is below its quota of bytes.
+    fn quota(&self) -> Result<(), ApiError>;
     /// Whether any disk may refuse or delay a write.
     fn is_space_limited(&self) -> bool;
     /// Returns the version of the item's deletion in a global table. `None` if `item` exists, or if there is no tombstone.
@@ -140,7 +142,8 @@ pub enum Why {
     Throttled,
     /// The condition is false, or the item does not allow the update.
     Item,
-    /// The update sets a value that no item may have, or the table's key is inaccessible. It refuses a transaction as a whole.
+    /// The update sets a value that no item may have, the table's key is inaccessible, or its quota of bytes is used up. It refuses
+    /// a transaction as a whole.
     Invalid,
     /// A disk has no space for the write, or the table writes faster than a disk frees space.
     NoRoom,
@@ -198,6 +201,11 @@ pub fn decide<'a>(
         Err(EvaluateError::Invalid(error)) => return refuse(Why::Invalid, error),
         Err(EvaluateError::Stored(problem)) => return Err(problem.into()),
     };
+    if evaluated.mutation.item().is_some()
+        && let Err(error) = leader.quota()
+    {
+        return refuse(Why::Invalid, error);
+    }
     if evaluated.mutation == Mutation::Nothing && led.global().is_some() {
         // The write changes nothing here, but it has to beat earlier writes of other Regions.
         evaluated.mutation = match (&old, &operation.action) {

@@ -102,6 +102,11 @@ impl Knowledge for Known<'_> {
         led.item(self, self.key)
     }
 
+    fn quota(&self) -> Result<(), ApiError> {
+        let cluster = &self.items.cluster;
+        cluster.sizes().check_quota(&cluster.catalog.current(), &self.table.row.name)
+    }
+
     fn is_space_limited(&self) -> bool {
         self.items.cluster.disks.is_limiting()
     }

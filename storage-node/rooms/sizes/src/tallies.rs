@@ -45,7 +45,8 @@ impl SizeCounter {
                 .map(|group| async { Some((*group, self.sizes_of(*group).await.ok()?)) });
             answers.extend(join_all(Vec::from_iter(asked)).await.into_iter().flatten());
             if answers.len() == groups.len() {
-                let sizes = sum_up(answers.values().flatten(), &self.cluster.sizes());
+                let mut sizes = sum_up(answers.values().flatten(), &self.cluster.sizes());
+                sizes.sum_prefixes(&state);
                 *self.cluster.catalog.sizes.lock() = Arc::new(sizes);
             }
             let pause = UPDATE_EVERY + state.scan_pause() * SCAN_PAUSES;

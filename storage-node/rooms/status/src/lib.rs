@@ -151,6 +151,7 @@ impl Status {
             troubled_requests: self.throughput.admission.troubled_requests(),
             throttled_requests: self.throughput.admission.throttled_requests(),
             index_lags: self.surveyed.long_index_lags(),
+            archive_age_seconds: self.archive.metrics.age_seconds(self.cluster.now_millis()),
             replicas: replicas_of(
                 self.cluster.node_id(),
                 &self.cluster.voters_of_groups(),

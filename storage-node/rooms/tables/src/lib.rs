@@ -14,6 +14,7 @@ mod leftovers;
 mod lifecycle;
 pub mod own_deletion;
 pub mod plan;
+pub mod prefixes;
 mod quotas;
 mod readers;
 pub mod removal;

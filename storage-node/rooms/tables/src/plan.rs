@@ -99,6 +99,7 @@ impl Planner<'_> {
             return Err(in_use(format!("Table already exists: {name}")));
         }
         quotas::check_table_count(self.quotas, state)?;
+        self.sizes.check_quota(state, &name)?;
         check_vector_level(&settings, state)?;
         check_quotas(&settings, None, self.quotas.table_units, &cluster.region)?;
         let mut other_settings = SettingsRow::default();
@@ -230,6 +231,11 @@ impl Planner<'_> {
         replicas::check_stream_stays(&table.row, &settings)?;
         check_vector_level(&settings, state)?;
         check_quotas(&settings, Some(&before), self.quotas.table_units, &cluster.region)?;
+        let indexes =
+            |it: &TableSettings| it.global_secondary_indexes.len() + it.vector_indexes.len();
+        if indexes(&settings) > indexes(&before) {
+            self.sizes.check_quota(state, &table.row.name)?;
+        }
         let mut row = table.row.clone();
         count_changes(&mut row, &before, &settings, self.now_millis)?;
         self.take_all(&mut row, &settings, counters);

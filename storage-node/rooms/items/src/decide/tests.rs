@@ -78,6 +78,10 @@ impl Knowledge for Leader {
         Ok(self.item.as_ref().map(stored))
     }
 
+    fn quota(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     fn is_space_limited(&self) -> bool {
         true
     }
