@@ -28,6 +28,7 @@ pub mod rest_gateway;
 pub mod scheduled_backup;
 mod scope;
 mod secrets;
+mod session_key;
 pub mod storage_cluster;
 mod surroundings;
 pub mod table;

@@ -149,7 +149,7 @@ pub async fn run(args: RunArgs) -> anyhow::Result<()> {
     let tasks = TaskOwner::new("operator");
 
     let context = Arc::new(Context::new(
-        Kubernetes::new(leaders_client, pod_name.clone()),
+        (Kubernetes::new(leaders_client, pod_name.clone()), namespace.clone()),
         Arc::new(SignedClients::new(&tasks, Arc::clone(&clock), Some(leadership))),
         defaults,
         Arc::clone(&clock),

@@ -128,6 +128,13 @@ pub trait AdminService: Send + Sync {
         location: &'a str,
         time: Option<Timestamp>,
     ) -> BoxFuture<'a, Result<ReturningCluster, ServiceError>>;
+    /// Replaces the table prefixes whose quotas the nodes enforce.
+    fn set_table_prefixes(
+        &self,
+        prefixes: Vec<stator_admin_api::TablePrefix>,
+    ) -> BoxFuture<'_, Result<(), ServiceError>>;
+    /// Makes the nodes encrypt new session tokens under `secret`.
+    fn pin_session_key(&self, secret: String) -> BoxFuture<'_, Result<(), ServiceError>>;
     /// The folders of all clusters in the backup store.
     fn folders(&self) -> BoxFuture<'_, Result<Vec<Folder>, ServiceError>>;
     /// Writes `origin` into the cluster's own folder.

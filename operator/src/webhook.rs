@@ -1,10 +1,11 @@
-//! The admission webhook. The API server calls it before it creates a pod with our annotation.
+//! The admission webhook. The API server calls it before it creates a pod with our annotation, and about [`definitions`].
 //!
 //! Every operator answers, leading or not, because the decision writes nothing
 //! ([`crate::children::sidecar`]). With `failurePolicy: Ignore` the API server creates pods without a cache while no operator runs.
 //! It refuses pods that request a role meanwhile, because their SDK would call AWS.
 
 pub mod certificate;
+pub mod definitions;
 pub mod lookups;
 
 use std::sync::Arc;
@@ -124,14 +125,18 @@ impl Webhook {
         B: Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        if request.method() != Method::POST || request.uri().path() != PATH {
+        let is_definition = request.uri().path() == definitions::PATH;
+        if request.method() != Method::POST || !(is_definition || request.uri().path() == PATH) {
             return status(StatusCode::NOT_FOUND);
         }
         let deadline = Instant::now() + BODY_WAIT;
         let Ok(body) = read_body(request.into_body(), BODY_BYTES_MAX, deadline).await else {
             return status(StatusCode::BAD_REQUEST);
         };
-        let review = Box::pin(self.review(&body)).await;
+        let review = match is_definition {
+            true => definitions::review(&body),
+            false => Box::pin(self.review(&body)).await,
+        };
         let Ok(json) = serde_json::to_vec(&review) else {
             return status(StatusCode::INTERNAL_SERVER_ERROR);
         };

@@ -215,11 +215,18 @@ rules:
     resources: [leases]
     resourceNames: [{{ include "stator.name" . }}]
     verbs: [get, update]
-  {{- if and .Values.watchNamespaces .Values.webhook.enabled }}
-  # The webhook's certificate and its authority.
+  {{- if .Values.watchNamespaces }}
+  # The key of the guests' sessions, which must outlive the namespace of their cluster.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [stator-session-key]
+    verbs: [get]
+  {{- end }}
+  {{- if and .Values.watchNamespaces .Values.webhook.enabled }}
+  # The webhook's certificate and its authority.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [{{ include "stator.name" . }}-webhook-tls, {{ include "stator.name" . }}-webhook-ca]

@@ -83,4 +83,27 @@ webhooks:
     reinvocationPolicy: IfNeeded
     sideEffects: None
     timeoutSeconds: 5
+  # Keeps the custom resource definitions of a later release during a rollback, so that no object loses a field.
+  - name: schemas.stator.dev
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: {{ include "stator.name" . }}-webhook
+        namespace: {{ .Release.Namespace }}
+        path: /keep-schemas
+    rules:
+      - apiGroups: [apiextensions.k8s.io]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [customresourcedefinitions]
+        scope: Cluster
+    # An upgrade, and any other definition, never waits for the operator.
+    matchConditions:
+      - name: returns-to-an-earlier-release
+        expression: >-
+          [object, oldObject].all(it, has(it.metadata.annotations) && 'stator.dev/schema-release' in it.metadata.annotations)
+          && int(object.metadata.annotations['stator.dev/schema-release']) < int(oldObject.metadata.annotations['stator.dev/schema-release'])
+    failurePolicy: Fail
+    sideEffects: None
+    timeoutSeconds: 10
 {{- end }}

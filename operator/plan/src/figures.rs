@@ -26,16 +26,18 @@ pub fn size(bytes: i64) -> String {
 }
 
 /// Returns how far the latest restorable time of a table lies back, or `off`. `None` while the table has no such time yet.
-///
-/// The first step is far above the interval of the archive, so a healthy table stays on it.
 pub fn recovery_point(recovery: &ServiceRecovery, now: Timestamp) -> Option<&'static str> {
     if !recovery.enabled {
         return Some("off");
     }
-    let lag = now.duration_since(recovery.latest?);
+    Some(age(now.duration_since(recovery.latest?)))
+}
+
+/// Returns the step of the archive's `lag`. The first is far above the interval of the archive, so a healthy one stays on it.
+pub fn age(lag: SignedDuration) -> &'static str {
     let steps = [(5, "<5m"), (60, "<1h"), (24 * 60, "<1d")];
     let step = steps.into_iter().find(|(minutes, _)| lag < SignedDuration::from_mins(*minutes));
-    Some(step.map_or(">1d", |(_, text)| text))
+    step.map_or(">1d", |(_, text)| text)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! A guest owns the table names that start with its prefix. The operator acts for it with the cluster's own key, so it must check
 //! every field that names something.
 
+pub mod enforcement;
 pub mod quota;
 
 use super::{Health, access::GUEST_NAMESPACE_KEPT_BYTES};

@@ -37,6 +37,7 @@ pub mod restore;
 pub mod retention;
 pub mod rollout;
 pub mod scheduled_backup;
+pub mod schemas;
 pub mod service_error;
 pub mod shared_settings;
 pub mod spread;

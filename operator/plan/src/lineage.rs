@@ -190,7 +190,6 @@ pub(crate) fn report(cluster: &StorageCluster, report: &mut StorageReport, findi
                 Some(Step::BackUp(_)) => {
                     activity = Some("the restored tables are being backed up".to_owned())
                 }
-                Some(Step::Repeat) => report.status.restore = None,
             }
         }
     }

@@ -18,7 +18,9 @@ pub fn newer_fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "DaxCluster" => &["upstream.serviceAccountName"],
         "GlobalTable" => &["stator.table.stator.restore.backupARN"],
-        "StorageCluster" => &["deletionProtectionEnabled", "guests.*.maxServiceAccounts"],
+        "StorageCluster" => {
+            &["deletionProtectionEnabled", "guests.*.maxServiceAccounts", "guests.*.maxSize"]
+        }
         "Table" => &["stator.restore.backupARN"],
         "Trigger" => &[
             "destinationConfig.onFailure.firehose",
@@ -144,6 +146,6 @@ mod tests {
                 count += 1;
             }
         }
-        assert_eq!(count, 9);
+        assert_eq!(count, 10);
     }
 }

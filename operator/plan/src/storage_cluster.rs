@@ -39,6 +39,7 @@ pub use self::observation::{
     ClusterView, DiskView, GroupView, NodeView, PodView, RollbackView, StatefulSetView,
     StorageObservation,
 };
+pub(crate) use self::store::TABLES_MAX;
 pub use self::store::{
     ReturningCluster, ReturningTable, accepted, due_restore, location, unfinished, was_restored,
     why_not_restored,
@@ -305,6 +306,13 @@ pub(super) fn status(
         endpoint: Some(observed.endpoint.clone()),
         unwell_nodes,
         disk_used_percent: view.and_then(ClusterView::disk_used_percent),
+        archive_age: view.and_then(|view| view.archive_age).map(str::to_owned),
+        enforced_prefixes: match view.filter(|view| !view.cluster_id.is_empty()) {
+            Some(view) => view.table_prefixes.iter().map(|it| it.prefix.clone()).collect(),
+            None => {
+                observed.object.status.iter().flat_map(|it| it.enforced_prefixes.clone()).collect()
+            }
+        },
         unprotected_tables: view.and_then(|view| view.unprotected_tables.clone()),
         ..StorageClusterStatus::default()
     }

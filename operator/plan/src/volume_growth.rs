@@ -25,6 +25,22 @@ pub struct VolumeGrowth {
     pub health: Health,
 }
 
+impl VolumeGrowth {
+    /// Returns the health after these steps. `refusal` is that of a claim that Kubernetes has [`refused`].
+    pub fn conclude(
+        &self,
+        refusal: Option<Health>,
+        written: &StorageClusterSpec,
+        reached: &str,
+    ) -> Health {
+        let mut health = refusal.unwrap_or_else(|| self.health.clone());
+        if self.rack.is_none() {
+            health.append(&way_back(written, reached));
+        }
+        health
+    }
+}
+
 /// Whether the StatefulSet makes smaller claims than `size`.
 fn is_outgrown(set: &LiveSet, size: &str) -> bool {
     set.volume_size.as_deref().is_some_and(|present| is_less(present, size))

@@ -50,6 +50,20 @@ const NEVER_PRUNE: [(&str, &str); 2] = [
     ("kustomize.toolkit.fluxcd.io/prune", "disabled"),
 ];
 
+/// The annotation of a definition with the release that it belongs to, as a number that grows with each release.
+pub const RELEASE_ANNOTATION: &str = "stator.dev/schema-release";
+
+/// Returns the value of [`RELEASE_ANNOTATION`]: three digits for each part of the version, so 0.6.0 is 6000.
+fn release() -> u64 {
+    let parts = [
+        env!("CARGO_PKG_VERSION_MAJOR"),
+        env!("CARGO_PKG_VERSION_MINOR"),
+        env!("CARGO_PKG_VERSION_PATCH"),
+    ];
+    let number = |part: &str| part.parse::<u64>().expect("a version has numbers");
+    parts.into_iter().fold(0, |sum, part| sum * 1_000 + number(part))
+}
+
 /// The name and the text of each generated file, in the order of names.
 ///
 /// # Errors
@@ -61,6 +75,9 @@ pub fn manifests() -> Result<Vec<(String, String)>, stator_yaml::Error> {
         .map(|mut definition| {
             let annotations = NEVER_PRUNE.map(|(key, value)| (key.to_owned(), value.to_owned()));
             definition.annotations_mut().extend(annotations);
+            definition
+                .annotations_mut()
+                .insert(RELEASE_ANNOTATION.to_owned(), release().to_string());
             let name = format!("{}.yaml", definition.spec.names.plural);
             let mut value = tidy(serde_json::to_value(&definition).unwrap_or_default());
             let schema = "/spec/versions/0/schema/openAPIV3Schema";

@@ -38,6 +38,8 @@ type SpecId = (Option<String>, Option<i64>);
 pub struct Context {
     /// Reads and writes Kubernetes objects, and records Events.
     pub kubernetes: Kubernetes,
+    /// The operator's own namespace.
+    pub namespace: String,
     /// Clients of the storage nodes.
     pub clients: Arc<dyn Clients>,
     /// Used where a manifest says nothing.
@@ -76,7 +78,7 @@ pub struct Context {
 impl Context {
     /// Returns a context that remembers nothing about any object yet.
     pub fn new(
-        kubernetes: Kubernetes,
+        (kubernetes, namespace): (Kubernetes, String),
         clients: Arc<dyn Clients>,
         defaults: Defaults,
         clock: SharedClock,
@@ -86,6 +88,7 @@ impl Context {
     ) -> Self {
         Self {
             kubernetes,
+            namespace,
             clients,
             defaults,
             clock,

@@ -2,8 +2,12 @@
 
 use kube::ResourceExt as _;
 
-use super::{Context, ReconcileError, database::Database, placement::unless_forbidden};
+use super::{
+    Context, ReconcileError, database::Database, placement::unless_forbidden, session_key,
+    storage_cluster::admin,
+};
 use crate::{
+    children::secrets::Keys,
     crd::{Reason, StorageCluster, TableSpec, guest::Guest},
     names::StorageNames,
     observe::GetNamed as _,
@@ -11,9 +15,10 @@ use crate::{
         Health,
         guests::{
             self,
+            enforcement::{self, Enforcement},
             quota::{self, Units},
         },
-        storage_cluster::{Outcome, StorageReport},
+        storage_cluster::{Outcome, StorageObservation, StorageReport},
         table::{ServiceState, TableObservation, TablePlan, TableStep, effective_spec},
     },
     service::ServiceError,
@@ -55,6 +60,33 @@ pub(super) async fn list_tables(
         tables = database.tables.names().await.map_err(|error| error.to_string());
     }
     Ok(Outcome::Tables(tables))
+}
+
+/// Gives the storage nodes the prefixes of the guests that `report` admits, and the key of their sessions.
+pub(super) async fn enforce(
+    observed: &StorageObservation,
+    report: &StorageReport,
+    keys: &Keys,
+    context: &Context,
+) -> Outcome<'static> {
+    let ready = observed.pods.iter().find(|pod| pod.is_ready && !pod.is_terminating);
+    let (Ok(view), Some(pod)) = (&observed.cluster, ready) else { return Outcome::AsPlanned };
+    let cluster = &observed.object;
+    let Enforcement { pins_session_key, prefixes } =
+        enforcement::plan(cluster, &report.status.guests, view, report.is_settled());
+    let admin = admin(cluster, &pod.name, keys, context);
+    let given = async {
+        if pins_session_key {
+            let key = session_key::of(&StorageNames::of(cluster), context).await;
+            let key = key.map_err(|error| error.to_string())?;
+            admin.pin_session_key(key).await.map_err(|error| error.to_string())?;
+        }
+        let Some(prefixes) = prefixes else { return Ok(None) };
+        let names = prefixes.iter().map(|it| it.prefix.clone()).collect();
+        admin.set_table_prefixes(prefixes).await.map_err(|error| error.to_string())?;
+        Ok(Some(names))
+    };
+    Outcome::Enforcement(given.await)
 }
 
 /// Returns the health of a guest's Table whose planned step would exceed a quota.

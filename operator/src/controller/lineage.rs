@@ -112,8 +112,7 @@ impl Pass<'_> {
             status = conclusion::amended(cluster, status);
             if conclusion::is_due(cluster, &status) {
                 let progress = admin.restore_progress().await?;
-                (status, step) =
-                    conclusion::conclude(cluster, status, &progress, self.observed.now);
+                (status, step) = conclusion::conclude(cluster, status, &progress);
             }
         } else if plan.may_restore {
             status = self.search(cluster, &status, &*admin).await?;

@@ -239,7 +239,9 @@ async fn take_steps(
         record_served_spec(&written.spec, &names, context).await?;
     }
     let tables = Box::pin(guests::list_tables(cluster, &found, context)).await?;
-    Ok(after(found, tables))
+    found = after(found, tables);
+    let enforced = Box::pin(guests::enforce(observed, &found, keys, context)).await;
+    Ok(after(found, enforced))
 }
 
 /// Counts `spec.restore` as done if the volumes have had it under an earlier object.

@@ -9,9 +9,7 @@ use crate::{
     plan::{
         hibernation,
         storage_cluster::Outcome,
-        volume_growth::{
-            can_orphan_pods, is_less, plan as plan_growth, reached, refused, way_back,
-        },
+        volume_growth::{can_orphan_pods, is_less, plan as plan_growth, reached, refused},
     },
 };
 
@@ -31,20 +29,18 @@ pub(super) async fn grow_volumes(
     }
     let kubernetes = &context.kubernetes;
     let classes = observe::storage_classes(kubernetes).await?;
-    let mut growth = plan_growth(size, &standing.sets, &volumes, &classes);
+    let growth = plan_growth(size, &standing.sets, &volumes, &classes);
+    let mut refusal = None;
     for claim in &growth.claims {
         // A quota, for example, may refuse it. The rest of the cluster goes on.
         if let Err(error) = kubernetes.grow_claim(&names.namespace, claim, size).await {
-            growth.health = refused(claim, &error.to_string());
+            refusal = Some(refused(claim, &error.to_string()));
         }
     }
-    match &growth.rack {
-        Some(rack) if can_orphan_pods(rack, &standing.sets) => {
-            // A later pass creates it again.
-            kubernetes.delete_set_around_pods(&names.namespace, &names.rack(rack)).await?;
-        }
-        Some(_) => {}
-        None => growth.health.append(&way_back(written, reached)),
+    if let Some(rack) = growth.rack.as_ref().filter(|rack| can_orphan_pods(rack, &standing.sets)) {
+        // A later pass creates it again.
+        kubernetes.delete_set_around_pods(&names.namespace, &names.rack(rack)).await?;
     }
-    Ok(Outcome::Volumes { size: reached.to_owned(), growth: Some(growth.health) })
+    let health = growth.conclude(refusal, written, reached);
+    Ok(Outcome::Volumes { size: reached.to_owned(), growth: Some(health) })
 }

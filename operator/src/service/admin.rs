@@ -5,11 +5,12 @@ mod lineage;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Method;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use stator_admin_api::{
-    ClusterStatus, DrainLeadersResponse, Peer, ReplicationChange, ReplicationStatus,
+    ClusterStatus, DrainLeadersResponse, NodeState, Peer, ReplicationChange, ReplicationStatus,
+    SessionKeyRequest, TablePrefix, TablePrefixesRequest,
 };
 use stator_model::ErrorCode;
 
@@ -17,6 +18,7 @@ use super::{AdminService, ServiceError, dynamodb::timestamp, signed::SignedClien
 use crate::crd::storage_cluster::UnprotectedTables;
 use crate::plan::{
     backup::BackupCopy,
+    figures,
     lineage::{Folder, Origin, conclusion::Progress, search::Preview},
     restore::{Contents, RestoreReport, RestoreState},
     storage_cluster::{
@@ -115,6 +117,23 @@ impl AdminService for AdminClient {
             let answer: RestoredCluster = read(&body)?;
             let tables = answer.tables.into_iter().map(RestoredTable::into).collect();
             Ok(ReturningCluster { tables, warnings: answer.warnings })
+        })
+    }
+
+    fn set_table_prefixes(
+        &self,
+        table_prefixes: Vec<TablePrefix>,
+    ) -> BoxFuture<'_, Result<(), ServiceError>> {
+        let body = Bytes::from(json!(TablePrefixesRequest { table_prefixes }).to_string());
+        Box::pin(async {
+            self.client.send(Method::POST, "/v1/table-prefixes", &JSON, body).await.map(drop)
+        })
+    }
+
+    fn pin_session_key(&self, secret: String) -> BoxFuture<'_, Result<(), ServiceError>> {
+        let body = Bytes::from(json!(SessionKeyRequest { secret }).to_string());
+        Box::pin(async {
+            self.client.send(Method::POST, "/v1/keys/sessions", &JSON, body).await.map(drop)
         })
     }
 
@@ -311,8 +330,18 @@ fn damage(node: &Value) -> Option<String> {
     })
 }
 
+/// Only the leader of a group knows its lag, so the figure needs all nodes.
+fn archive_age(status: &ClusterStatus) -> Option<&'static str> {
+    let seconds = status.nodes.iter().filter_map(|node| node.archive_age_seconds).max()?;
+    let is_known = status.nodes.iter().all(|node| node.state == NodeState::Ready);
+    let lag = SignedDuration::from_secs(i64::try_from(seconds).ok()?);
+    is_known.then(|| figures::age(lag))
+}
+
 fn view(status: ClusterStatus) -> ClusterView {
     ClusterView {
+        archive_age: archive_age(&status),
+        table_prefixes: status.table_prefixes,
         cluster_id: status.cluster_id,
         nodes: status
             .nodes
@@ -372,7 +401,6 @@ fn keys_in_doubt_until(store: &StoreState) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
-    use stator_admin_api::NodeState;
     use stator_model::operations::job_errors;
 
     use super::*;
@@ -397,6 +425,17 @@ mod tests {
         };
         assert!(is_taken(job_errors::restored_table_exists("orders").to_string()));
         assert!(!is_taken("InternalServerError: the file already exists".to_owned()));
+    }
+
+    #[test]
+    fn the_archives_age_is_that_of_the_worst_node_and_absent_while_one_is_silent() {
+        let age = |second: Value| {
+            let nodes = json!({"nodes": [{"state": "Ready", "archiveAgeSeconds": 7}, second]});
+            archive_age(&serde_json::from_value(nodes).unwrap())
+        };
+        assert_eq!(age(json!({"state": "Ready"})), Some("<5m"));
+        assert_eq!(age(json!({"state": "Ready", "archiveAgeSeconds": 300})), Some("<1h"));
+        assert_eq!(age(json!({"state": "Unreachable"})), None);
     }
 
     #[test]

@@ -120,6 +120,8 @@ impl FakeDatabase {
             store_warnings: Some(Vec::new()),
             keys_in_doubt_until: None,
             unprotected_tables: None,
+            archive_age: None,
+            table_prefixes: Vec::new(),
         };
         self.state.lock().cluster = Some(cluster);
     }
@@ -484,6 +486,18 @@ impl BackupService for FakeDatabase {
 }
 
 impl AdminService for FakeDatabase {
+    fn set_table_prefixes(
+        &self,
+        prefixes: Vec<stator_admin_api::TablePrefix>,
+    ) -> BoxFuture<'_, Result<(), ServiceError>> {
+        self.change(|cluster| cluster.table_prefixes = prefixes);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn pin_session_key(&self, _: String) -> BoxFuture<'_, Result<(), ServiceError>> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn cluster(&self) -> BoxFuture<'_, Result<ClusterView, ServiceError>> {
         Box::pin(async {
             let cluster = self.state.lock().cluster.clone();

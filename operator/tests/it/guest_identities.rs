@@ -207,3 +207,28 @@ async fn the_deletion_of_the_hosts_key_waits_for_no_grant_of_a_guest() {
     let first = |action| calls.iter().position(|call| call.action == action).unwrap();
     assert!(first("DeleteAccessKey") < first("CreateRole"));
 }
+
+#[tokio::test]
+async fn a_guest_may_create_tables_only_once_the_nodes_enforce_its_quotas() {
+    let world = world(json!({"maxTables": 3, "maxSize": "1.5Ki"})).await;
+    let key = world.put_in("blog", "AccessKey", "ci", greedy());
+    world.access_pass().await;
+    let may_create = || world.entity(BOUNDARY).unwrap().document.unwrap().contains("CreateTable");
+    let (reason, message) = world.ready(STORAGE);
+    assert!(reason == "Refused" && message.contains("raise-formats"), "{reason}: {message}");
+    assert!(!may_create());
+
+    world.database.change(|cluster| cluster.format_level = 5);
+    world.passes(1).await;
+    world.database.iam.0.lock().calls.clear();
+    world.access_pass().await;
+    assert_eq!([world.ready(STORAGE).0, world.ready(&key).0], ["Synced"; 2]);
+    assert!(may_create());
+    let locks = |action: &str| action == "PutUserPolicy";
+    assert!(!world.database.iam.0.lock().calls.iter().any(|call| locks(&call.action)));
+    let expected = json!([{"prefix": "blog.", "maxTables": 3, "maxSizeBytes": 1_536}]);
+    world.database.change(|cluster| assert_eq!(json!(cluster.table_prefixes), expected));
+
+    world.admit(json!([])).await;
+    world.database.change(|cluster| assert_eq!(cluster.table_prefixes, []));
+}

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::{Value, from_value, json};
-use stator_kit::clock::WallClock as _;
 use stator_operator::{
     metrics::ClusterLabels,
     plan::lineage::{conclusion::Failure, search::Preview},
@@ -158,23 +157,26 @@ async fn a_successor_counts_only_once_its_own_folder_has_every_table() {
 }
 
 #[tokio::test]
-async fn a_failed_restore_is_repeated_and_never_followed_by_an_empty_table() {
+async fn a_failed_restore_holds_up_only_its_table_and_is_never_followed_by_an_empty_one() {
     let store = FakeStore::default();
     served(&store, "one", latest()).await;
     let world = founded(&store, "two", latest()).await;
-    let (table_name, reason) = ("orders".to_owned(), "a file is short".to_owned());
-    let time = world.clock.now().try_into().unwrap();
-    store.0.lock().progress.failed = vec![Failure { table_name, reason, time }];
-    world.passes(3).await;
-    world.database.lose_tables();
-    world.passes(3).await;
-    world.check_waits(NOT_RESTORED, "orders (a file is short)");
-    assert_eq!((world.database.restores().len(), world.database.table("orders")), (1, None));
-    world.clock.advance(Duration::from_secs(601));
-    world.passes(1).await;
-    store.0.lock().progress.failed.clear();
+    store.0.lock().progress.loading = vec!["orders".to_owned()];
     world.passes(6).await;
-    assert_eq!((world.database.restores().len(), world.ready(TABLE).0), (2, json!("Synced")));
+    world.database.lose_tables();
+    let (table_name, reason) = ("orders".to_owned(), "a file is short".to_owned());
+    store.0.lock().progress.loading.clear();
+    store.0.lock().progress.failed = vec![Failure { table_name, reason }];
+    world.passes(3).await;
+    assert_eq!(world.ready(STORAGE).0, "Synced");
+    assert!(world.cluster_loss().unwrap().contains("orders (a file is short)"));
+    let (reason, message) = world.ready(TABLE);
+    assert!(reason == "TableLost" && message.contains("s3://bucket/one"), "{reason}: {message}");
+    assert_eq!((world.database.restores().len(), world.database.table("orders")), (1, None));
+    let (name, id) = message.rsplit(' ').next().unwrap().split_once('=').unwrap();
+    world.api.change(TABLE, json!({"metadata": {"annotations": {name: id}}}));
+    world.passes(3).await;
+    assert_eq!(world.ready(TABLE).0, "Synced");
 }
 
 #[tokio::test]

@@ -249,6 +249,7 @@ async fn a_namespace_that_is_lost_twice_has_all_archived_items_and_damage_means_
     first.call("CreateBackup", json!({"TableName": "carts", "BackupName": "nightly"})).await;
     first.archive(&["carts"]).await;
     assert_eq!(first.unprotected().await, json!({"count": 0}));
+    assert_eq!(first.world.api.get(STORAGE).unwrap()["status"]["archiveAge"], "<5m");
     let oldest = folder_of(&first);
     drop(first);
     let before = files(&oldest);
@@ -314,9 +315,53 @@ async fn after_a_loss_only_the_table_that_had_no_backup_waits() {
     fs::remove_dir_all(root).unwrap();
 }
 
+/// Returns a CreateTable request.
+fn create(name: &str) -> Value {
+    json!({
+        "TableName": name, "BillingMode": "PAY_PER_REQUEST",
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "StreamSpecification": {"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"},
+    })
+}
+
+/// Checks that `guest` can create and list a second table, but no third one, and that it can store only 10 KiB.
+async fn check_quotas(guest: &Client, shop: &Namespace) {
+    let until = Instant::now() + LIMIT;
+    let call = async |operation, request: Value| {
+        guest.call(operation, request.to_string().into_bytes()).await
+    };
+    call("CreateTable", create("blog.new")).await.unwrap();
+    let listed: Value =
+        serde_json::from_slice(&call("ListTables", json!({})).await.unwrap()).unwrap();
+    assert_eq!(listed["TableNames"], json!(["blog.new", "blog.posts"]));
+    // `call` would retry a LimitExceededException.
+    let is_over_quota = async |operation, request: Value| {
+        let answer = guest.call_once(operation, request.to_string().into()).await;
+        answer.is_err_and(|error| error.to_string().contains("their quota is"))
+    };
+    assert!(is_over_quota("CreateTable", create("blog.third")).await);
+    let put = |id: &str, bytes| json!({"TableName": "blog.new", "Item": {"id": {"S": id}, "text": {"S": "x".repeat(bytes)}}});
+    call("PutItem", put("large", 20_000)).await.unwrap();
+    for expected in [true, false] {
+        while is_over_quota("PutItem", put("small", 1)).await != expected {
+            assert!(Instant::now() < until, "the quota of bytes does not follow the size");
+            // A write that changes nothing would pass.
+            call("DeleteItem", json!({"TableName": "blog.new", "Key": {"id": {"S": "small"}}}))
+                .await
+                .unwrap();
+            sleep(Duration::from_millis(200)).await;
+        }
+        shop.put("orders", "unaffected").await;
+        call("DeleteItem", json!({"TableName": "blog.new", "Key": {"id": {"S": "large"}}}))
+            .await
+            .unwrap();
+    }
+}
+
 #[tokio::test]
 #[ignore = "cargo xtask test --extended"]
-async fn the_key_of_a_guest_reaches_only_the_items_of_its_own_tables() {
+async fn the_key_of_a_guest_reaches_only_its_own_tables_within_its_quotas() {
     let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("guest-{}", std::process::id()));
     drop(fs::remove_dir_all(&root));
     fs::create_dir_all(root.join("store")).unwrap();
@@ -324,7 +369,9 @@ async fn the_key_of_a_guest_reaches_only_the_items_of_its_own_tables() {
     shop.until(&[STORAGE, TABLE], "Synced").await;
     let world = &shop.world;
     world.api.put(GROUP, json!({"metadata": {}, "resources": [{"name": "accesskeys"}]}));
-    world.admit(json!([{"namespace": "blog", "tablePrefix": "blog."}])).await;
+    let quotas =
+        json!({"namespace": "blog", "tablePrefix": "blog.", "maxTables": 2, "maxSize": "10Ki"});
+    world.admit(json!([quotas])).await;
     let posts = world.guest_table("blog", "blog.posts", json!({})).await;
     let (ci, until) = (world.put_in("blog", "AccessKey", "ci", greedy()), Instant::now() + LIMIT);
     while [&posts, &ci].iter().any(|object| world.ready(object).0 != "Synced") {
@@ -350,18 +397,27 @@ async fn the_key_of_a_guest_reaches_only_the_items_of_its_own_tables() {
     call("PutItem", json!({"TableName": "blog.posts", "Item": item})).await.unwrap();
     call("Scan", json!({"TableName": "blog.posts"})).await.unwrap();
     let own = orders.replace("orders", "blog.posts");
-    let create = json!({
-        "TableName": "blog.new", "BillingMode": "PAY_PER_REQUEST",
-        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
-        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
-    });
+    let with = |name: &str, value: Value| {
+        let mut request = create("blog.new");
+        request[name] = value;
+        request
+    };
+    let warm = json!({"ReadUnitsPerSecond": 20_000, "WriteUnitsPerSecond": 20_000});
+    let replica = json!([{"Update": {"RegionName": "us-east-1", "KMSMasterKeyId": "alias/shop"}}]);
     for (operation, request) in [
         ("GetItem", json!({"TableName": "orders", "Key": item})),
         ("PutItem", json!({"TableName": "orders", "Item": item})),
-        ("ListTables", json!({})),
-        ("CreateTable", create),
-        ("UpdateTable", json!({"TableName": "blog.posts", "DeletionProtectionEnabled": true})),
-        ("DeleteTable", json!({"TableName": "blog.posts"})),
+        ("CreateTable", create("new")),
+        ("CreateTable", with("WarmThroughput", warm.clone())),
+        ("CreateTable", with("ResourcePolicy", json!(policy.replace("orders", "blog.new")))),
+        ("UpdateTable", json!({"TableName": "orders", "DeletionProtectionEnabled": true})),
+        ("UpdateTable", json!({"TableName": "blog.posts", "WarmThroughput": warm})),
+        ("UpdateTable", json!({"TableName": "blog.posts", "ReplicaUpdates": replica})),
+        ("DeleteTable", json!({"TableName": "orders"})),
+        (
+            "RestoreTableToPointInTime",
+            json!({"SourceTableName": "orders", "TargetTableName": "blog.new", "UseLatestRestorableTime": true}),
+        ),
         ("CreateBackup", json!({"TableName": "blog.posts", "BackupName": "mine"})),
         ("PutResourcePolicy", json!({"ResourceArn": own, "Policy": policy.replace(orders, &own)})),
     ] {
@@ -369,6 +425,8 @@ async fn the_key_of_a_guest_reaches_only_the_items_of_its_own_tables() {
         let is_denied = matches!(&answer, Err(CallError::Refused(error)) if format!("{error:?}").contains("AccessDenied"));
         assert!(is_denied, "{operation}: {answer:?}");
     }
+
+    check_quotas(&guest, &shop).await;
 
     world.admit(json!([])).await;
     world.access_pass().await;

@@ -52,7 +52,10 @@ impl World {
         database.store = store.clone();
         let clock = ManualWallClock::new(SystemWallClock.now());
         let context = Context::new(
-            Kubernetes::new(api.client(), Some("operator-0".to_owned())),
+            (
+                Kubernetes::new(api.client(), Some("operator-0".to_owned())),
+                "stator-system".to_owned(),
+            ),
             Arc::new(database.clone()),
             Defaults::default(),
             Arc::new(clock.clone()),

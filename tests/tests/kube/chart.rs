@@ -212,3 +212,59 @@ async fn an_uninstalled_chart_leaves_definitions_objects_and_a_table_that_serves
     });
     healthy();
 }
+
+/// Writes the chart of a later release into `folder`. Its StorageCluster has the further field `spec.later`.
+fn write_later_chart(folder: &std::path::Path) {
+    run(Command::new("cp").arg("-R").arg(installation::chart().join(".")).arg(folder));
+    let path = folder.join("files/crds/storageclusters.yaml");
+    let mut definition: Value =
+        stator_yaml::from_str(&std::fs::read_to_string(&path).unwrap()).unwrap();
+    definition["metadata"]["annotations"]["stator.dev/schema-release"] = json!("999000000");
+    let schema = &mut definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    schema["properties"]["spec"]["properties"]["later"] = json!({"type": "string"});
+    std::fs::write(path, definition.to_string()).unwrap();
+}
+
+#[test]
+#[ignore = "cargo xtask test --long"]
+fn a_rollback_from_a_later_release_keeps_its_fields() {
+    let _turn = turn();
+    super::sidecar::registered();
+    let later = tempfile::tempdir().unwrap();
+    write_later_chart(later.path());
+    let helm = |arguments: &[&str]| {
+        let namespace = ["--namespace", installation::OPERATOR_NAMESPACE, "--wait"];
+        run(Command::new("helm").args(arguments).args(namespace))
+    };
+    let _todays_schema = Undo::new(|| {
+        let definition = "crd/storageclusters.stator.dev";
+        run(&mut kubectl(&["annotate", definition, "stator.dev/schema-release-"]));
+        let file = installation::chart().join("files/crds/storageclusters.yaml");
+        let apply =
+            ["apply", "--server-side", "--force-conflicts", "--field-manager=helm", "--filename"];
+        run(kubectl(&apply).arg(file));
+        healthy();
+    });
+    helm(&["upgrade", "stator", later.path().to_str().unwrap(), "--reuse-values"]);
+    let patch = |spec: Value| {
+        let patch = json!({"spec": spec}).to_string();
+        let field = "--output=jsonpath={.spec.later}";
+        run(&mut kubectl(&[
+            "patch",
+            "storagecluster/default",
+            "--type=merge",
+            field,
+            "--patch",
+            &patch,
+        ]))
+    };
+    wait_for("the later schema", LIMIT, || {
+        (patch(json!({"later": "kept"})) == "kept").then_some(())
+    });
+
+    helm(&["rollback", "stator"]);
+    let definition = kubectl::get(&["crd/storageclusters.stator.dev"]);
+    assert!(definition["spec"].to_string().contains(r#""later""#));
+    assert_eq!(patch(json!({})), "kept");
+    assert_eq!(patch(json!({"later": null})), "");
+}

@@ -42,6 +42,15 @@ fn guest_table(name: &str, access: &[Value]) -> String {
     manifest("Table", name, &spec)
 }
 
+/// Returns the manifests of the Trigger `{table}-lake`, which copies a Table to the suite's S3 server.
+pub(crate) fn copy_to_lake(table: &str) -> String {
+    let copy = include_str!("../../../examples/parquet-copy.yaml")
+        .replace("orders", table)
+        .replace("s3://lake", "s3://backups")
+        .replace("http://minio.minio.svc:9000", &std::env::var("STATOR_S3_ENDPOINT").unwrap());
+    format!("{copy}  maximumBatchingWindowInSeconds: 1\n")
+}
+
 #[tokio::test]
 #[ignore = "cargo xtask test --long"]
 async fn a_guest_has_a_key_a_trigger_and_a_gateway_for_its_own_table() {
@@ -56,11 +65,7 @@ async fn a_guest_has_a_key_a_trigger_and_a_gateway_for_its_own_table() {
     guest.apply(&manifest("Role", "reader", &identity));
     let routes = json!([{"path": "/posts", "table": "posts", "methods": ["GET"]}]);
     guest.apply(&manifest("RestGateway", "web", &json!({"role": "reader", "routes": routes})));
-    let copy = include_str!("../../../examples/parquet-copy.yaml")
-        .replace("orders", "posts")
-        .replace("s3://lake", "s3://backups")
-        .replace("http://minio.minio.svc:9000", &std::env::var("STATOR_S3_ENDPOINT").unwrap());
-    guest.apply(&format!("{copy}  maximumBatchingWindowInSeconds: 1\n"));
+    guest.apply(&copy_to_lake("posts"));
     let trigger = "trigger.stator.dev/posts-lake";
     for object in ["table/posts", "accesskey/ci", "restgateway/web", trigger] {
         guest.settled(object);

@@ -3,16 +3,20 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use stator_kit::clock::{SystemWallClock, WallClock as _};
 use stator_tests::client::{Answer, Client};
 
+use super::clients;
+use super::guests::copy_to_lake;
 use super::installation::{backup_key, turn};
-use super::kubectl::{get, kubectl, run};
+use super::kubectl::{get, kubectl, run, wait_for};
 use super::lifecycle::LIMIT;
 use super::namespace::{Namespace, key};
+use super::undo::Undo;
 
 const TABLES: [&str; 2] = ["orders", "blog.posts"];
 
@@ -41,6 +45,14 @@ fn write_manifests(folder: &Path) {
     key["metadata"] = json!({"name": spec["backup"]["secretName"], "namespace": "shop"});
     std::fs::write(path, cluster.to_string()).unwrap();
     std::fs::write(folder.join("1-key.json"), key.to_string()).unwrap();
+}
+
+fn apply_folder(folder: &Path, shop: &Namespace, blog: &Namespace) {
+    // Without the suite's namespace, because the manifests name their own.
+    run(Command::new("kubectl").args(["apply", "--filename"]).arg(folder));
+    shop.settled("storagecluster/default");
+    shop.settled("table/orders");
+    blog.settled("table/posts");
 }
 
 /// Puts an item into each table. Returns those that the node has acknowledged.
@@ -98,13 +110,7 @@ async fn one_folder_brings_two_teams_back_after_each_loss_of_their_clusters_name
     let folder = tempfile::tempdir().unwrap();
     write_manifests(folder.path());
     let (shop, blog) = (Namespace("shop"), Namespace("blog"));
-    let apply = || {
-        // Without the suite's namespace, because the manifests name their own.
-        run(std::process::Command::new("kubectl").args(["apply", "--filename"]).arg(folder.path()));
-        shop.settled("storagecluster/default");
-        shop.settled("table/orders");
-        blog.settled("table/posts");
-    };
+    let apply = || apply_folder(folder.path(), &shop, &blog);
     apply();
     let mut acknowledged = BTreeSet::new();
     for life in ["first", "second"] {
@@ -122,4 +128,77 @@ async fn one_folder_brings_two_teams_back_after_each_loss_of_their_clusters_name
         let events = shop.run(&["get", "events", "--field-selector=reason=TablesReturn"]);
         assert!(events.contains(second), "no Event names {second}: {events}");
     }
+}
+
+/// Returns the `index`th manifest of the manual's section on applications that create their tables.
+fn from_manual(index: usize) -> &'static str {
+    let manual = include_str!("../../../docs/how-to/share-a-cluster.md");
+    let (_, section) = manual.split_once("## Let an application create its tables").unwrap();
+    section.split("```yaml\n").nth(index + 1).unwrap().split_once("```").unwrap().0
+}
+
+/// Returns the command that runs `team_app.py` with the token and the role that a pod of the service account `web` would have.
+fn application(blog: &Namespace, folder: &Path) -> Command {
+    blog.run(&["create", "serviceaccount", "web"]);
+    let token = blog.run(&["create", "token", "web", "--audience=stator.dev/shop/default"]);
+    std::fs::write(folder.join("token"), token.trim()).unwrap();
+    let role = get(&["role.stator.dev/web", "--namespace=blog"])["status"].take();
+    let mut command = Command::new(clients::python());
+    command.arg(concat!(env!("STATOR_WORKSPACE"), "/tests/tests/kube/team_app.py"));
+    command.env_clear().env("HOME", folder).env("AWS_DEFAULT_REGION", "us-east-1");
+    command.env("AWS_ENDPOINT_URL", "http://dynamodb.shop.svc.cluster.local:8000");
+    command.env("AWS_ROLE_ARN", role["ackResourceMetadata"]["arn"].as_str().unwrap());
+    command.env("AWS_WEB_IDENTITY_TOKEN_FILE", folder.join("token"));
+    command.stdout(std::fs::File::create(folder.join("acknowledged")).unwrap());
+    command
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --long"]
+async fn a_guests_application_with_its_own_table_outlives_the_namespace_of_its_cluster() {
+    let _turn = turn();
+    let (folder, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    write_manifests(folder.path());
+    let (shop, blog) = (Namespace("shop"), Namespace("blog"));
+    apply_folder(folder.path(), &shop, &blog);
+    blog.apply(from_manual(0));
+    blog.settled("role.stator.dev/web");
+    let mut running = application(&blog, home.path()).spawn().unwrap();
+    let stop = Undo::new(move || running.kill().and_then(|()| running.wait()).map(drop).unwrap());
+    let printed = || std::fs::read_to_string(home.path().join("acknowledged")).unwrap();
+    let await_write = || {
+        let before = printed().len();
+        wait_for("a write of the application", LIMIT, || (printed().len() > before).then_some(()));
+    };
+    let trigger = "trigger.stator.dev/visits-lake";
+    let await_delivery = || {
+        blog.settled(trigger);
+        let delivered =
+            || get(&[trigger, "--namespace=blog"])["status"]["counts"]["delivered"].as_u64();
+        let before = delivered().unwrap_or(0);
+        wait_for("a delivery", LIMIT, || delivered().filter(|count| *count > before));
+    };
+    await_write();
+    blog.apply(from_manual(1));
+    blog.apply(&copy_to_lake("visits"));
+    await_delivery();
+
+    run(&mut kubectl(&["delete", "namespace", shop.0, "--timeout=180s"]));
+    apply_folder(folder.path(), &shop, &blog);
+    let recovered = now();
+    await_write();
+    eprintln!("the application writes {:.1?} after the recovery", now() - recovered);
+    await_delivery();
+    drop(stop);
+
+    let printed = printed();
+    let (ids, sessions): (BTreeSet<&str>, BTreeSet<&str>) =
+        printed.lines().filter_map(|line| line.split_once(' ')).unzip();
+    assert_eq!(sessions.len(), 1, "the first session has lasted");
+    let scan = json!({"TableName": "blog.visits", "ConsistentRead": true});
+    let page = shop.root("dynamodb", 8000).call_until_ok("Scan", &scan, LIMIT).await.unwrap();
+    let items = page["Items"].as_array().unwrap().iter();
+    let stored = BTreeSet::from_iter(items.map(|item| item["id"]["S"].as_str().unwrap()));
+    assert_eq!(Vec::from_iter(ids.difference(&stored)), [&""; 0], "of {} writes", ids.len());
+    drop(blog);
 }

@@ -212,5 +212,38 @@ fn a_new_table_becomes_ready_beside_two_hundred_failing_ones() {
         eprintln!(
             "a new Table is ready after {alone:.1?} alone, and {beside:.1?} beside failing ones of {cluster}: {ratio:.1} times"
         );
+        assert!(ratio <= 2.0);
     }
+}
+
+#[tokio::test]
+#[ignore = "cargo xtask test --long"]
+async fn a_thousand_tables_are_deleted_through_their_finalizers() {
+    let _turn = turn();
+    let _resync = default_resync();
+    let namespace = Namespace::create("stator-e2e-deleted", json!({}), &[]);
+    let mut list: Value = serde_json::from_str(&tables(1_000, &json!({}))).unwrap();
+    for (at, table) in list["items"].as_array_mut().unwrap().iter_mut().enumerate() {
+        table["metadata"]["labels"] = json!({"many": (at / 100).to_string()});
+        table["metadata"]["annotations"] = json!({"services.k8s.aws/deletion-policy": "delete"});
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), list.to_string()).unwrap();
+    namespace.run(&["create", "--filename", file.path().to_str().unwrap()]);
+    await_tables(namespace.0, "Ready", 1_001);
+
+    let many =
+        format!("/apis/stator.dev/v1alpha1/namespaces/{}/tables?labelSelector=many", namespace.0);
+    let began = Instant::now();
+    for hundred in 0..10 {
+        run(Command::new("kubectl").args(["delete", "--raw", &format!("{many}%3D{hundred}")]));
+    }
+    wait_for("the last finalizer", LIMIT * 5, || {
+        let page = run(Command::new("kubectl").args(["get", "--raw", &format!("{many}&limit=1")]));
+        (!page.contains("many-")).then_some(())
+    });
+    eprintln!("{:.1} Tables are deleted a second", 1_000.0 / began.elapsed().as_secs_f64());
+    let left =
+        namespace.root("dynamodb", 8000).call_until_ok("ListTables", &json!({}), LIMIT).await;
+    assert!(!left.unwrap().to_string().contains("many-"));
 }

@@ -6,6 +6,7 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
     kustomize.toolkit.fluxcd.io/prune: disabled
+    stator.dev/schema-release: "6000"
   name: roles.stator.dev
 spec:
   group: stator.dev

@@ -6,6 +6,7 @@ metadata:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
     kustomize.toolkit.fluxcd.io/prune: disabled
+    stator.dev/schema-release: "6000"
   name: storageclusters.stator.dev
 spec:
   group: stator.dev
@@ -41,6 +42,9 @@ spec:
     - jsonPath: .status.admittedGuests
       name: Guests
       type: integer
+    - jsonPath: .status.archiveAge
+      name: Archive
+      type: string
     - jsonPath: .status.unprotectedTables.count
       name: Unprotected
       type: integer
@@ -858,6 +862,13 @@ spec:
                       maximum: 10000.0
                       minimum: 0.0
                       type: integer
+                    maxSize:
+                      description: |-
+                        The size of the items and index entries of its tables from which they take only deletions, such as `50Gi`. It needs format
+                        level 5. Absent: no limit.
+                      maxLength: 20
+                      pattern: ^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                      type: string
                     maxTables:
                       description: "The most tables, with those whose `Table` was deleted. Absent: only the cluster's quota applies."
                       format: int32
@@ -1305,6 +1316,11 @@ spec:
                 description: The number of admitted guests. Absent without `spec.guests`.
                 format: int64
                 type: integer
+              archiveAge:
+                description: |-
+                  How much of the newest writes the backup store lacks: `<5m`, `<1h`, `<1d` or `>1d`. Absent without point-in-time recovery, and
+                  while a node does not serve.
+                type: string
               backupLocation:
                 description: |-
                   URL of the cluster's folder with its backups. To bring the tables back after the loss of this cluster, name it in
@@ -1360,6 +1376,11 @@ spec:
               endpoint:
                 description: URL of the DynamoDB API.
                 type: string
+              enforcedPrefixes:
+                description: The prefixes of the guests whose quotas the storage nodes enforce. Only these guests may create tables through the API.
+                items:
+                  type: string
+                type: array
               fencedNodes:
                 description: The storage nodes of the annotation `stator.dev/fenced-nodes` that the operator keeps from running.
                 items:
@@ -1397,6 +1418,22 @@ spec:
                   clusterId:
                     description: The cluster that this status is about.
                     type: string
+                  failed:
+                    description: The first 100 tables whose restore has failed. Their Tables wait until somebody restores them, or accepts the loss.
+                    items:
+                      description: A table that does not come back.
+                      properties:
+                        reason:
+                          description: Why it does not.
+                          type: string
+                        tableName:
+                          description: Name of the table.
+                          type: string
+                      required:
+                      - reason
+                      - tableName
+                      type: object
+                    type: array
                   loss:
                     description: Which data of its predecessors the cluster lacks. The condition `DataLost` shows it.
                     type: string

@@ -1,22 +1,19 @@
 //! Decides when the restore of a lost cluster is finished: when the cluster's own folder can restore every table again.
 
-use jiff::{SignedDuration, Timestamp};
-
 use super::{is_accepted, some_of, waits, with_status};
 use crate::{
     crd::{
         StorageCluster,
+        backup_store::LostTable,
         lineage::{LineageStatus, Phase},
     },
-    storage_cluster::due_restore,
+    storage_cluster::{TABLES_MAX, due_restore},
 };
 
 /// The name of the backup that a restored table without point-in-time recovery gets.
 pub const BACKUP_NAME: &str = "after-recovery";
 /// The most backups that one pass asks for.
 const BACKUPS_MAX: usize = 20;
-/// The pause before a failed restore is repeated.
-const PAUSE: SignedDuration = SignedDuration::from_mins(10);
 
 /// How far the restored tables are, as the storage nodes report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,8 +35,6 @@ pub struct Failure {
     pub table_name: String,
     /// The words of the storage nodes.
     pub reason: String,
-    /// When it failed.
-    pub time: Timestamp,
 }
 
 /// What the controller does for an unfinished restore.
@@ -49,8 +44,6 @@ pub enum Step {
     Wait(String),
     /// Back up these tables, so that a second loss does not need the predecessor's folder.
     BackUp(Vec<String>),
-    /// Ask for the restore again.
-    Repeat,
 }
 
 /// Returns the status after the changes that a person has made to the object.
@@ -86,7 +79,6 @@ pub fn conclude(
     cluster: &StorageCluster,
     before: LineageStatus,
     progress: &Progress,
-    now: Timestamp,
 ) -> (LineageStatus, Option<Step>) {
     let Progress { loading, failed, unprotected, unsaved } = progress;
     let is_accepted = is_accepted(cluster, &before);
@@ -97,11 +89,7 @@ pub fn conclude(
         let activity = format!("these tables are being restored: {}", some_of(loading));
         return (status, Some(Step::Wait(activity)));
     }
-    if is_held && !failed.is_empty() {
-        let is_rested = failed.iter().all(|it| now.duration_since(it.time).abs() >= PAUSE);
-        return (LineageStatus { loss, ..status }, is_rested.then_some(Step::Repeat));
-    }
-    // A table that had no backup holds up only its own Table (`table::loss::not_restored`).
+    // A table that had no backup, or whose restore has failed, holds up only its own Table (`table::loss::not_restored`).
     let is_withdrawn = cluster.status.as_ref().is_none_or(|status| status.restore.is_none());
     if is_held && is_withdrawn && cluster.spec.is_strict() {
         return (LineageStatus { loss, ..status }, None);
@@ -114,7 +102,10 @@ pub fn conclude(
         let activity = format!("these restored tables are being backed up: {}", some_of(unsaved));
         return (status, Some(Step::Wait(activity)));
     }
-    (LineageStatus { phase: Phase::Established, restore: None, loss, ..status }, None)
+    let lost =
+        |it: &Failure| LostTable { table_name: it.table_name.clone(), reason: it.reason.clone() };
+    let failed = failed.iter().take(TABLES_MAX).map(lost).collect();
+    (LineageStatus { phase: Phase::Established, restore: None, loss, failed, ..status }, None)
 }
 
 /// Which tables have not come back.

@@ -60,6 +60,8 @@ pub enum Outcome<'a> {
     Cleared(&'a str),
     /// The names of all tables, from which follows which guests are admitted. An error says why they are unknown.
     Tables(Result<Vec<String>, String>),
+    /// The prefixes that the storage nodes were given, if any. An error says why they lack these or the key of sessions.
+    Enforcement(Result<Option<Vec<String>>, String>),
 }
 
 impl StorageReport {
@@ -139,6 +141,7 @@ pub fn conclude(
         Outcome::Tables(tables) => {
             admit_guests(cluster, &mut report, tables.as_deref().map_err(String::as_str));
         }
+        Outcome::Enforcement(given) => enforced(observed, &mut report, given),
     }
     report
 }
@@ -242,4 +245,24 @@ fn admit_guests(
         };
     }
     report.status.guests = all;
+}
+
+fn enforced(
+    observed: &StorageObservation,
+    report: &mut StorageReport,
+    given: Result<Option<Vec<String>>, String>,
+) {
+    match given {
+        Ok(Some(prefixes)) => report.status.enforced_prefixes = prefixes,
+        Ok(None) => (),
+        Err(why) => {
+            let message = format!("the storage nodes cannot be told about spec.guests yet: {why}");
+            report.add(Health::Progressing { available: true, reason: Reason::Updating, message });
+        }
+    }
+    let view = observed.cluster.as_ref().ok().filter(|_| report.health == Health::Synced);
+    if let Some(health) = view.and_then(|it| guests::enforcement::unenforced(&observed.object, it))
+    {
+        report.health = health;
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use stator_admin_api::NodeState;
+use stator_admin_api::{NodeState, TablePrefix};
 
 use crate::{
     crd::{StorageCluster, storage_cluster::UnprotectedTables},
@@ -74,6 +74,10 @@ pub struct ClusterView {
     pub keys_in_doubt_until: Option<Timestamp>,
     /// The tables without point-in-time recovery and without a backup. `None` if the storage nodes do not report them.
     pub unprotected_tables: Option<UnprotectedTables>,
+    /// The [step](crate::figures::age) of the archive's lag. `None` without an archive, or if a node that may lead a group is silent.
+    pub archive_age: Option<&'static str>,
+    /// The prefixes whose quotas the nodes enforce, in alphabetical order.
+    pub table_prefixes: Vec<TablePrefix>,
     /// The state of encryption at rest. `None` if the storage nodes are too old to report it.
     pub encryption: Option<EncryptionView>,
 }

@@ -11,7 +11,7 @@ use crate::crd::{
 use crate::{names::LIST_TABLE, restore::split_history};
 
 /// Longest list of tables in the status.
-const TABLES_MAX: usize = 100;
+pub(crate) const TABLES_MAX: usize = 100;
 
 /// The answer of the storage nodes to the restore of a lost cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,11 +96,11 @@ pub fn accepted(
     }
 }
 
-/// Returns why the restore has not brought back the table `name`. If the status had no space for all such tables, any may be one.
-pub fn why_not_restored<'a>(done: &'a ClusterRestoreStatus, name: &str) -> Option<&'a str> {
-    let found = done.not_restored.iter().find(|table| table.table_name == name);
+/// Returns why the table `name` is among the `lost` ones. If the status had no space for all of them, any table may be one.
+pub fn why_not_restored<'a>(lost: &'a [LostTable], name: &str) -> Option<&'a str> {
+    let found = lost.iter().find(|table| table.table_name == name);
     let doubt = "it may be one of more lost tables than the cluster's status lists";
-    let doubt = (done.not_restored.len() >= TABLES_MAX).then_some(doubt);
+    let doubt = (lost.len() >= TABLES_MAX).then_some(doubt);
     found.map(|table| table.reason.as_str()).or(doubt)
 }
 

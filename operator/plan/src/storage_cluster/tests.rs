@@ -67,6 +67,8 @@ pub(crate) fn world() -> World {
             store_warnings: Some(Vec::new()),
             keys_in_doubt_until: None,
             unprotected_tables: None,
+            archive_age: None,
+            table_prefixes: Vec::new(),
         }),
     }
 }

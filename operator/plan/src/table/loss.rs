@@ -16,6 +16,7 @@ use crate::{
         condition::{Condition, DATA_LOST},
         table::{DEFAULT_STORAGE_CLUSTER, Table, VanishedTable},
     },
+    lineage::waits,
     names::StorageNames,
     storage_cluster::why_not_restored,
 };
@@ -74,17 +75,26 @@ pub(super) fn hold(observed: &TableObservation) -> Option<TablePlan> {
     Some(TablePlan::new(TableStep::Report, health).again(LATER))
 }
 
-/// Returns the health of a Table that must wait, because the restore of a `strict` cluster has not brought its table back.
+/// Returns the health of a Table that must wait, because the restore of its cluster has not brought its table back.
+/// A table that had no backup waits only in a `strict` cluster. One whose restore has failed also waits under `restoreLatest`.
 ///
 /// A Table that has outlived the predecessor notices the loss by itself.
 pub fn not_restored(table: &Table, cluster: &StorageCluster) -> Option<Health> {
     let lineage = cluster.lineage().filter(|lineage| lineage.loss.is_some())?;
     let is_accepted = annotation(table, ACCEPT_ANNOTATION) == Some(&lineage.cluster_id);
-    if !cluster.spec.is_strict() || is_accepted || restore::knows_a_table(table) {
+    if !waits(cluster) || is_accepted || restore::knows_a_table(table) {
         return None;
     }
-    let name = &table.spec.table_name;
-    let why = why_not_restored(cluster.status.as_ref()?.restore.as_ref()?, name)?;
+    let (name, done) = (&table.spec.table_name, cluster.status.as_ref()?.restore.as_ref()?);
+    let why = match why_not_restored(&lineage.failed, name) {
+        Some(why) => format!(
+            "{why}; its files stay in {}, from where it can be restored as a single table",
+            done.restore.location
+        ),
+        None => why_not_restored(&done.not_restored, name)
+            .filter(|_| cluster.spec.is_strict())?
+            .to_owned(),
+    };
     let message = format!(
         "table {name} was not restored with its cluster: {why}; to accept the loss: {}",
         accept_command(table, &lineage.cluster_id)

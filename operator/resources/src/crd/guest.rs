@@ -31,6 +31,14 @@ pub struct Guest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 10_000))]
     pub max_service_accounts: Option<i32>,
+    /// The size of the items and index entries of its tables from which they take only deletions, such as `50Gi`. It needs format
+    /// level 5. Absent: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 20),
+        regex(pattern = r"^[0-9]+(\.[0-9]+)?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$")
+    )]
+    pub max_size: Option<String>,
 }
 
 /// Whether a guest is admitted.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup_store::ClusterRestore;
+use super::backup_store::{ClusterRestore, LostTable};
 
 /// A series of clusters in one backup store, of which each replaces the lost one before it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,6 +46,9 @@ pub struct LineageStatus {
     /// Which data of its predecessors the cluster lacks. The condition `DataLost` shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss: Option<String>,
+    /// The first 100 tables whose restore has failed. Their Tables wait until somebody restores them, or accepts the loss.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<LostTable>,
     /// Why the operator cannot read or write the records in the backup store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -37,6 +37,7 @@ use super::{
     printcolumn(name = "Reason", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].reason"#),
     printcolumn(name = "Disk-%", type_ = "integer", json_path = ".status.diskUsedPercent"),
     printcolumn(name = "Guests", type_ = "integer", json_path = ".status.admittedGuests"),
+    printcolumn(name = "Archive", type_ = "string", json_path = ".status.archiveAge"),
     printcolumn(name = "Unprotected", type_ = "integer", json_path = ".status.unprotectedTables.count"),
     printcolumn(name = "Image", type_ = "string", json_path = ".status.image", priority = 1),
     printcolumn(name = "Endpoint", type_ = "string", json_path = ".status.endpoint", priority = 1),
@@ -589,6 +590,13 @@ pub struct StorageClusterStatus {
     /// The number of admitted guests. Absent without `spec.guests`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admitted_guests: Option<i64>,
+    /// The prefixes of the guests whose quotas the storage nodes enforce. Only these guests may create tables through the API.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enforced_prefixes: Vec<String>,
+    /// How much of the newest writes the backup store lacks: `<5m`, `<1h`, `<1d` or `>1d`. Absent without point-in-time recovery, and
+    /// while a node does not serve.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive_age: Option<String>,
     /// How full the fullest disk is, in steps of five percent. The node's reserve counts as used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_used_percent: Option<i64>,

@@ -66,13 +66,11 @@ pub(super) async fn progress(client: &SignedClient) -> Result<Progress, ServiceE
     struct Failed {
         table_name: String,
         reason: String,
-        failure_date_time: f64,
     }
     let Answer { loading, failed, unprotected, unsaved } =
         survey(client, "/v1/restore-cluster/progress").await?;
-    let failed = failed.into_iter().map(|Failed { table_name, reason, failure_date_time }| {
-        Failure { table_name, reason, time: timestamp(failure_date_time).unwrap_or_default() }
-    });
+    let failed =
+        failed.into_iter().map(|Failed { table_name, reason }| Failure { table_name, reason });
     Ok(Progress { loading, failed: failed.collect(), unprotected, unsaved })
 }
 

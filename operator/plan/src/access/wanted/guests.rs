@@ -14,7 +14,7 @@ use crate::{
         guest::Guest,
     },
     diff::is_same_json,
-    guests::guest,
+    guests::{enforcement::is_enforced, guest},
 };
 
 impl<'a> Builder<'a> {
@@ -50,16 +50,19 @@ impl<'a> Builder<'a> {
         false
     }
 
-    /// Locks the users of a guest that is listed but not admitted, as after a typo in its prefix.
+    /// Locks the users and roles of a guest that is listed but not admitted, as after a typo in its prefix.
     ///
-    /// They are not deleted, because their keys may have been copied to other systems, and could not come back.
+    /// They are not deleted, because their keys and sessions could not come back. The role of a service account loses its grants instead.
     pub(super) fn keep_suspended_keys(&mut self) {
         let Self { cluster, live, wanted, .. } = self;
         let suspended =
             cluster.spec.guests.iter().filter(|it| guest(cluster, &it.namespace).is_none());
         for listed in suspended {
             let is_kept = |entity: &Entity| {
-                (entity.kind == Kind::User && entity.is_of_guest(&listed.namespace))
+                let is_identity = matches!(entity.kind, Kind::User | Kind::Role);
+                (is_identity
+                    && !entity.is_of_service_account()
+                    && entity.is_of_guest(&listed.namespace))
                     || *entity == boundary::entity(listed)
             };
             for (entity, settings) in live.iter().filter(|(entity, _)| is_kept(entity)) {
@@ -81,8 +84,11 @@ impl<'a> Builder<'a> {
         entity: &Entity,
         spec: &PermissionsSpec,
     ) -> Settings {
-        let (policy, text) =
-            (boundary::entity(guest), boundary::document(guest, &self.cluster.spec));
+        let document = |manages| boundary::document(guest, &self.cluster.spec, manages);
+        let (policy, text) = (boundary::entity(guest), document(is_enforced(self.cluster, guest)));
+        // The narrower boundary confines too, so its widening locks nobody out.
+        let confines =
+            |live: &String| is_same_json(&text, live) || is_same_json(&document(false), live);
         let live = self.live.get(&policy).and_then(|live| live.document.as_ref());
         let inline = spec.inline_policies.clone();
         if *spec
@@ -91,7 +97,7 @@ impl<'a> Builder<'a> {
             let message = format!("spec.{GUEST_REFUSAL}");
             let health = Health::Terminal { available: false, reason: Reason::NotAllowed, message };
             self.wanted.blocked.insert(entity.clone(), health);
-        } else if live.is_none_or(|live| !is_same_json(&text, live)) {
+        } else if !live.is_some_and(confines) {
             let message = "the permissions boundary of this namespace is being written".to_owned();
             let health =
                 Health::Progressing { available: false, reason: Reason::Updating, message };
