@@ -63,6 +63,7 @@ pub fn serve(
     registry.register("requests", "Requests on declared routes", shared.answered.clone());
     let options = ServerOptions {
         metrics: ServerMetrics::register(&mut registry),
+        lame_duck: ServerOptions::LAME_DUCK,
         ..ServerOptions::new("gateway")
     };
     let router = router(config, &shared);

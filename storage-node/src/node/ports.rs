@@ -138,6 +138,8 @@ impl Ports<'_> {
             metrics: http_metrics,
             connections_max: self.options.connections_max as usize,
             share: Share::NodeApi,
+            // The clients of a node without peers have no other to go on with.
+            lame_duck: self.options.rpc_listen.map_or(Duration::ZERO, |_| ServerOptions::LAME_DUCK),
             ..self.server_options("api")
         };
         let answer = move |request| Arc::clone(&api).answer(request);

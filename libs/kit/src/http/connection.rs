@@ -35,6 +35,7 @@ use super::shortcut::Turns;
 
 /// `DynamoDB` sends this header to HTTP/1.1 clients, too, although keeping the connection is their default.
 const KEEP_ALIVE: HeaderValue = HeaderValue::from_static("keep-alive");
+const CLOSE: HeaderValue = HeaderValue::from_static("close");
 
 /// Tells AWS SDKs how many milliseconds to wait before they retry. Every 503 has it, because their
 /// own pauses add up to 0.2 s, which is shorter than any restart or failover.
@@ -59,6 +60,8 @@ pub(super) struct Connections {
     /// Number of sweeps so far, one each second. It is the clock for the activity of connections.
     tick: AtomicU32,
     open: Mutex<Open>,
+    /// Whether each answer tells its client to close the connection.
+    is_lame_duck: AtomicBool,
 }
 
 #[derive(Default)]
@@ -121,6 +124,11 @@ impl Connections {
         });
         let longest = evictable.max_by_key(|state| idle(state));
         longest.inspect(|state| state.judge(VERDICT_CLOSE)).is_some()
+    }
+
+    /// Makes every further answer the last one of its connection. Unlike [`Self::drain`], it closes none between two requests.
+    pub(super) fn begin_lame_duck(&self) {
+        self.is_lame_duck.store(true, Ordering::Relaxed);
     }
 
     /// Tells all connections, also those that register later, to close after their present request.
@@ -220,7 +228,12 @@ where
         handler(request).map(move |mut response| {
             // hyper adds `close` when it closes the connection. Then this header must not be there, too.
             if !closes && registered.state.verdict.load(Ordering::Acquire) == 0 {
-                response.headers_mut().entry(CONNECTION).or_insert(KEEP_ALIVE);
+                let is_last = registered.connections.is_lame_duck.load(Ordering::Relaxed);
+                response.headers_mut().entry(CONNECTION).or_insert(if is_last {
+                    CLOSE
+                } else {
+                    KEEP_ALIVE
+                });
             }
             if response.status() == StatusCode::SERVICE_UNAVAILABLE {
                 response.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_MILLIS);

@@ -34,6 +34,8 @@ use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
 use crate::tls::ReloadingServerConfig;
 
+/// How often a lame duck looks whether its last connection has ended.
+const LAME_DUCK_LOOK: Duration = Duration::from_millis(10);
 /// How often the server looks for idle connections. The idle timeout is as exact as this.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -89,6 +91,11 @@ pub struct ServerOptions {
     /// A request that meets the close has an unknown outcome, so the client should be the one that closes. Load balancers keep an
     /// idle connection for up to ten minutes. A longer time costs little, because a full port closes its longest idle connection.
     pub idle_timeout: Duration,
+    /// How long a stopping server keeps its connections after it has closed its port. Each answer meanwhile ends its connection.
+    /// The default is zero.
+    ///
+    /// A busy client's next request would otherwise meet the close, and have an unknown outcome.
+    pub lame_duck: Duration,
     /// Without it, the server accepts only plain text.
     pub tls: Option<ReloadingServerConfig>,
     /// Whether a server with TLS also accepts plain text. [`Peer`] tells the handler which one a client uses.
@@ -109,6 +116,9 @@ pub enum OverLimit {
 }
 
 impl ServerOptions {
+    /// The [`lame_duck`](Self::lame_duck) of a server whose clients can go on with another one.
+    pub const LAME_DUCK: Duration = Duration::from_millis(500);
+
     /// The defaults, for a server called `name`.
     #[must_use]
     pub fn new(name: &'static str) -> Self {
@@ -119,6 +129,7 @@ impl ServerOptions {
             over_limit: OverLimit::Waits,
             header_bytes_max: 16 * 1024,
             idle_timeout: Duration::from_mins(11),
+            lame_duck: Duration::ZERO,
             tls: None,
             also_plain_text: false,
             metrics: ServerMetrics::default(),
@@ -288,6 +299,11 @@ where
             }
         }
         drop((listener, waiting));
+        connections.begin_lame_duck();
+        let end = Instant::now() + options.lame_duck;
+        while connections.len() > 0 && Instant::now() < end {
+            tokio::time::sleep(LAME_DUCK_LOOK).await;
+        }
         connections.drain();
         info!(server = options.name, connections = connections.len(), "draining");
     }

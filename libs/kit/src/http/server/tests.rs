@@ -218,6 +218,32 @@ async fn at_the_connection_limit_the_longest_idle_connection_makes_way() {
 }
 
 #[tokio::test]
+async fn a_lame_duck_answers_the_next_request_of_a_kept_connection_and_then_ends_it() {
+    let (listener, address) = listen().await;
+    let tasks = TaskOwner::new("test");
+    serve(
+        listener,
+        ServerOptions { lame_duck: GRACE * 2, ..ServerOptions::new("test") },
+        echo,
+        &tasks,
+    );
+    let mut kept = TcpStream::connect(address).await.unwrap();
+    kept.write_all(post("one").as_bytes()).await.unwrap();
+    read_until(&mut kept, "one").await;
+    let client = async {
+        while TcpStream::connect(address).await.is_ok() {
+            tokio::task::yield_now().await;
+        }
+        kept.write_all(post("two").as_bytes()).await.unwrap();
+        let response = read_until(&mut kept, "two").await;
+        assert!(response.contains("connection: close"), "{response}");
+        assert_eq!(kept.read(&mut [0_u8; 16]).await.unwrap(), 0);
+    };
+    let (report, ()) = tokio::join!(tasks.shutdown(GRACE), client);
+    assert!(report.overdue.is_empty(), "it ends with its last connection");
+}
+
+#[tokio::test]
 async fn a_drain_finishes_the_request_at_hand_and_closes_idle_connections() {
     let (listener, address) = listen().await;
     let tasks = TaskOwner::new("test");
