@@ -35,7 +35,7 @@ mod restored;
 mod rollback;
 mod scrub;
 mod space;
-mod tenants;
+mod teams;
 pub mod text;
 mod versions;
 mod world;
@@ -65,7 +65,7 @@ pub use space::{
     SpaceKind, SpaceStatus, SpaceUse, StreamReader, TrimPreview, TrimPreviewRequest, TrimRequest,
     TrimResponse,
 };
-pub use tenants::{SessionKeyRequest, TablePrefix, TablePrefixesRequest};
+pub use teams::{SessionKeyRequest, TablePrefix, TablePrefixesRequest};
 pub use versions::{ItemVersion, VersionCause, VersionsPage, VersionsRequest};
 pub use world::{ClockJump, ReplaceNodeRequest, Stranger, TrustClockResponse};
 

@@ -188,6 +188,16 @@ async fn a_guests_application_with_its_own_table_outlives_the_namespace_of_its_c
     let recovered = now();
     await_write();
     eprintln!("the application writes {:.1?} after the recovery", now() - recovered);
+    let replay_from = |time: &Value| {
+        let patch = json!({"spec": {"replayFrom": time}}).to_string();
+        blog.run(&["patch", trigger, "--type=merge", "--patch", &patch]);
+    };
+    let restore = get(&["storagecluster/default", "--namespace=shop"])["status"]["restore"].take();
+    replay_from(&restore["restoredTo"]);
+    wait_for("the report of the lost stream", LIMIT, || {
+        get(&[trigger, "--namespace=blog"]).to_string().contains("RecordsExpired").then_some(())
+    });
+    replay_from(&restore["acceptedAt"]);
     await_delivery();
     drop(stop);
 

@@ -234,7 +234,7 @@ fn refusal(relation: Relation, arn: &str, wanted: &Wanted, replay_command: &str)
         Some(other) => format!("this name already follows the table {other}: choose another name"),
         None if relation == Relation::Replaced => format!(
             "the table {table} was deleted and created again, or restored, and the checkpoints belong to the earlier table. \
-             To follow the new one, run `{replay_command}` and start the worker again"
+             To follow the new one, run `{replay_command}` and start the worker again. On Kubernetes, set a new spec.replayFrom instead"
         ),
         None => format!(
             "the checkpoints belong to the later stream {arn}. To go back, run `{replay_command}`"
