@@ -1,4 +1,5 @@
-//! The admission webhook. The API server calls it before it creates a pod with our annotation, and about [`definitions`].
+//! The admission webhook. The API server calls it before it creates a pod with our annotation.
+//! It also calls it before it replaces one of our CRDs by that of an earlier release ([`definitions`]).
 //!
 //! Every operator answers, leading or not, because the decision writes nothing
 //! ([`crate::children::sidecar`]). With `failurePolicy: Ignore` the API server creates pods without a cache while no operator runs.

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 pub struct TablePrefix {
     /// The start of the names, such as `blog.`.
     pub prefix: String,
-    /// The most tables. It does not bind administrators.
+    /// The maximum number of tables. An administrator may exceed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_tables: Option<u64>,
-    /// The most read units, and the most write units, of tables and global indexes. It does not bind administrators.
+    /// The maximum of read units, and separately of write units, over all tables and global indexes. An administrator may exceed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_capacity_units: Option<u64>,
     /// The size of items and index entries from which the tables take only deletions.

@@ -33,7 +33,9 @@ pub fn recovery_point(recovery: &ServiceRecovery, now: Timestamp) -> Option<&'st
     Some(age(now.duration_since(recovery.latest?)))
 }
 
-/// Returns the step of the archive's `lag`. The first is far above the interval of the archive, so a healthy one stays on it.
+/// Returns the archive's `lag` as `<5m`, `<1h`, `<1d` or `>1d`.
+///
+/// Five minutes is far above the interval between uploads, so a healthy archive causes no writes of the status.
 pub fn age(lag: SignedDuration) -> &'static str {
     let steps = [(5, "<5m"), (60, "<1h"), (24 * 60, "<1d")];
     let step = steps.into_iter().find(|(minutes, _)| lag < SignedDuration::from_mins(*minutes));

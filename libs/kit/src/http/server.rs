@@ -34,7 +34,7 @@ use crate::memory::{BUFFER_BYTES, Budget, PacedWrites};
 use crate::task::TaskOwner;
 use crate::tls::ReloadingServerConfig;
 
-/// How often a lame duck looks whether its last connection has ended.
+/// How often a stopping server checks whether its last connection has ended.
 const LAME_DUCK_LOOK: Duration = Duration::from_millis(10);
 /// How often the server looks for idle connections. The idle timeout is as exact as this.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,7 +94,8 @@ pub struct ServerOptions {
     /// How long a stopping server keeps its connections after it has closed its port. Each answer meanwhile ends its connection.
     /// The default is zero.
     ///
-    /// A busy client's next request would otherwise meet the close, and have an unknown outcome.
+    /// Without this time, the server could close a connection just as its client sends a request. The client could not tell whether
+    /// that request was executed.
     pub lame_duck: Duration,
     /// Without it, the server accepts only plain text.
     pub tls: Option<ReloadingServerConfig>,

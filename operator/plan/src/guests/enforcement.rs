@@ -20,7 +20,7 @@ const LEVEL: u8 = 5;
 pub struct Enforcement {
     /// Whether they get the key of session tokens, which lets the guests' sessions outlive the cluster.
     pub pins_session_key: bool,
-    /// The prefixes that replace theirs. `None` if they have these.
+    /// The new list of table prefixes. `None` if the nodes' list is correct.
     pub prefixes: Option<Vec<TablePrefix>>,
 }
 

@@ -60,7 +60,8 @@ pub enum Outcome<'a> {
     Cleared(&'a str),
     /// The names of all tables, from which follows which guests are admitted. An error says why they are unknown.
     Tables(Result<Vec<String>, String>),
-    /// The prefixes that the storage nodes were given, if any. An error says why they lack these or the key of sessions.
+    /// The table prefixes that the storage nodes have just accepted, or `None` if theirs were correct.
+    /// An error says why sending the prefixes or the session key has failed.
     Enforcement(Result<Option<Vec<String>>, String>),
 }
 

@@ -47,7 +47,7 @@ pub fn check_create(body: &[u8], state: &CatalogState) -> Result<(), ApiError> {
     check_capacity(row, None, &settings, state)
 }
 
-/// Checks the UpdateTable in `body`. What the table has already may stay, so that a team can come back under a lowered quota.
+/// Checks the UpdateTable in `body`. It refuses only increases, so a team above a lowered quota can still reduce its capacity.
 ///
 /// # Errors
 /// The caller's error.
