@@ -35,6 +35,8 @@ class Amazon:
     def __init__(self, node: str, shape: Shape) -> None:
         self.node, self.shape, self.url = node.removeprefix("http://"), shape, ""
         self.lock = threading.RLock()
+        # Held while the node's stream is read. That can take seconds, so `lock` stays free meanwhile.
+        self.following = threading.Lock()
         self.streams: dict[str, Stream] = {}
         # For each shard of the node, the last sequence number that was read. `None` at the shard's end.
         self.positions: dict[tuple[str, str], str | None] = {}
@@ -55,13 +57,15 @@ class Amazon:
 
     def stream(self, arn: str) -> Stream:
         """The reshaped stream, with the node's records up to a moment ago."""
-        with self.lock:
+        asked = time.time()
+        with self.following:
             if arn not in self.streams:
                 described = self.call_node("DescribeStream", StreamArn=arn)["StreamDescription"]
                 self.streams[arn] = Stream(described, self.shape)
-            if (now := time.time()) > self.followed_at.get(arn, 0) + STREAM_DELAY_SECONDS:
+            if asked > self.followed_at.get(arn, 0) + STREAM_DELAY_SECONDS:
+                began = time.time()
                 self.follow(arn)
-                self.followed_at[arn] = now
+                self.followed_at[arn] = began
             return self.streams[arn]
 
     def answer(self, headers: dict[str, str], body: bytes) -> tuple[int, bytes]:
@@ -107,8 +111,12 @@ class Amazon:
 
     def read_stream(self, operation: str, request: Json) -> Json:
         arn = request.get("StreamArn") or request["ShardIterator"].split("|")[0]
+        stream = self.streams.get(arn)
+        # Only a reader at the tip can miss the node's new records. Otherwise a slow node would delay each page of a backlog.
+        if not (stream and operation == "GetRecords" and stream.has_backlog(request["ShardIterator"])):
+            stream = self.stream(arn)
         with self.lock:
-            return OPERATIONS[operation](self.stream(arn), request)
+            return OPERATIONS[operation](stream, request)
 
     def forward(self, headers: dict[str, str], body: bytes) -> tuple[int, bytes]:
         with contextlib.closing(http.client.HTTPConnection(self.node, timeout=30)) as connection:
@@ -142,7 +150,8 @@ class Amazon:
                 if self.is_global:
                     record.pop("userIdentity", None)
                 if record["dynamodb"]["Keys"].get("id", {}).get("S") not in self.lost_ids:
-                    self.streams[arn].append(record)
+                    with self.lock:
+                        self.streams[arn].append(record)
             if not page.get("NextShardIterator"):
                 self.positions[own] = None
 

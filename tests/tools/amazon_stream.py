@@ -152,6 +152,11 @@ class Stream:
                     position = index + 1
         return {"ShardIterator": f"{request['StreamArn']}|{shard.id}|{uuid.uuid4().hex}|{position}"}
 
+    def has_backlog(self, iterator: str) -> bool:
+        """Whether the iterator's next page lies before the tip of its shard."""
+        _, shard_id, _, position = iterator.split("|")
+        return int(position) < len(self.find(shard_id).slots)
+
     def get_records(self, request: Json) -> Json:
         arn, shard_id, reader, position = request["ShardIterator"].split("|")
         shard, now = self.find(shard_id), time.time()
