@@ -109,13 +109,19 @@ async fn a_member_with_a_foreign_certificate_stays_out_until_its_files_are_put_r
     })
     .await;
     client.put_item(cluster.nodes[0].api, "orders", &pk("a")).await;
-    let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await.unwrap();
-    assert_eq!(status["nodes"][2]["cause"], "TlsHandshake", "{status}");
-    assert_ne!(status["underReplicatedGroups"], 0, "{status}");
-    assert!(
-        status["nodes"][2]["reason"].to_string().contains("invalid peer certificate"),
-        "{status}"
-    );
+    // A starting node can take longer for a handshake than the status waits. That status says only that it gives no answer.
+    eventually("reported with its certificate", || async {
+        let status = client.admin(cluster.nodes[0].admin, "GET", "/v1/cluster").await.unwrap();
+        let node = &status["nodes"][2];
+        assert_ne!(status["underReplicatedGroups"], 0, "{status}");
+        if node["reason"] == "no answer" {
+            return false;
+        }
+        assert_eq!(node["cause"], "TlsHandshake", "{status}");
+        assert!(node["reason"].to_string().contains("invalid peer certificate"), "{status}");
+        true
+    })
+    .await;
     assert!(cluster.nodes[2].ready(&client).await.is_err());
 
     write_certificates(&directory(2), &ours, ours.certificate_pem());
