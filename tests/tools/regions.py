@@ -1,4 +1,4 @@
-"""Clusters in several Regions on this machine, for the tests, the demo and the benchmark of global tables."""
+"""Clusters in several Regions on this machine, for the tests and the demo of global tables."""
 
 import asyncio
 import contextlib

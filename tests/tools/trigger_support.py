@@ -1,4 +1,4 @@
-"""A handler for the tests and the benchmark of triggers."""
+"""A handler for the tests of triggers."""
 
 import contextlib
 import dataclasses

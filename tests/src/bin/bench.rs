@@ -12,8 +12,6 @@ mod access;
 mod arrivals;
 #[path = "bench/backup.rs"]
 mod backup;
-#[path = "bench/dax.rs"]
-mod cache;
 #[path = "bench/cache_costs.rs"]
 mod cache_costs;
 #[path = "bench/chart.rs"]
@@ -26,14 +24,8 @@ mod comparison;
 mod contention;
 #[path = "bench/counts.rs"]
 mod counts;
-#[path = "bench/deletion.rs"]
-mod deletion;
-#[path = "bench/insights.rs"]
-mod insights;
 #[path = "bench/isolation.rs"]
 mod isolation;
-#[path = "bench/latency.rs"]
-mod latency;
 #[path = "bench/load_curve.rs"]
 mod load_curve;
 #[path = "bench/machine.rs"]
@@ -104,8 +96,8 @@ pub(crate) struct Options {
     /// Folder of the measured programs.
     #[arg(long)]
     bin_dir: PathBuf,
-    /// How many seconds each row is measured in each round. With `--latency`, the length of the run: 600 by default.
-    #[arg(long, default_value = "3", default_value_if("latency", ArgPredicate::IsPresent, "600"))]
+    /// How many seconds each row is measured in each round.
+    #[arg(long, default_value = "3")]
     #[arg(default_value_if("overload", ArgPredicate::IsPresent, "20"), value_parser = seconds)]
     seconds: Duration,
     /// How often every row is measured.
@@ -114,28 +106,15 @@ pub(crate) struct Options {
     /// Instead of all rows, compares GetItem on a table with this many items and on one with ten thousand.
     #[arg(long)]
     scale: Option<u64>,
-    /// Instead of all rows, deletes a table with a tenth of this many items and then one with all of them, and measures another
-    /// table meanwhile.
-    #[arg(long, conflicts_with = "scale")]
-    delete: Option<u64>,
-    /// Instead of all rows, measures the latency of the cache's hits and misses, and its memory when it is full.
-    #[arg(long)]
-    dax: bool,
     /// Instead of all rows, measures the processor time and memory of the cache beside Redis.
     #[arg(long)]
     redis: bool,
     /// Instead of all rows, measures the delay, the hits and the cost of a coherent cache.
     #[arg(long)]
     coherent: bool,
-    /// Instead of all rows, measures the cost of ten policies and encryption.
-    #[arg(long)]
-    access: bool,
     /// Instead of all rows, measures polls behind deleted items, and reads from a slow disk.
     #[arg(long)]
     reads: bool,
-    /// Instead of all rows, measures the cost of contributor insights.
-    #[arg(long)]
-    insights: bool,
     /// Instead of all rows, measures each application workload on three nodes.
     #[arg(long)]
     workloads: bool,
@@ -154,13 +133,13 @@ pub(crate) struct Options {
     contention: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
-    #[arg(long, conflicts_with_all = ["scale", "delete", "dax"])]
+    #[arg(long, conflicts_with = "scale")]
     backup: Option<u64>,
     /// Instead of all rows, compares `stator history` and `stator undo` with a restore of a table with this many items.
     #[arg(long)]
     undo: Option<u64>,
     /// Instead of all rows, compares Stator with this etcd program and with Redis.
-    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out"])]
+    #[arg(long, conflicts_with_all = ["scale", "backup", "out"])]
     etcd: Option<PathBuf>,
     /// With `--etcd`, compares the latency at a fixed rate of new items instead, for `--seconds` on each side.
     #[arg(long, requires = "etcd", conflicts_with_all = ["only", "baseline_dir"])]
@@ -171,22 +150,16 @@ pub(crate) struct Options {
     /// Instead of all rows, compares three nodes with the PostgreSQL, 15 or later, whose programs are in this folder. If root runs
     /// the benchmark, the user `nobody` must be able to run them.
     #[arg(long, value_name = "BINDIR")]
-    #[arg(conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "latency"])]
+    #[arg(conflicts_with_all = ["scale", "backup", "out", "etcd"])]
     postgres: Option<PathBuf>,
     /// With `--postgres`, `--redis` or `--load`, also draws the figures into this SVG file.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
-    /// Instead of all rows, measures latency at a fixed rate on a table with this many items.
-    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "access", "backup", "out", "etcd", "only"])]
-    latency: Option<u64>,
-    /// With `--latency`, the arrival rate in percent of the full rate.
-    #[arg(long, default_value = "50", value_parser = clap::value_parser!(u8).range(1..=100))]
-    load_percent: u8,
     /// Measures only rows whose name contains this text, and prints them without writing the page. Repeatable.
     #[arg(long)]
     only: Vec<String>,
     /// Replaces the figures at the head of this page, besides printing them.
-    #[arg(long, conflicts_with_all = ["scale", "delete", "dax", "backup", "only"])]
+    #[arg(long, conflicts_with_all = ["scale", "backup", "only"])]
     out: Option<PathBuf>,
 }
 
@@ -267,9 +240,6 @@ fn main() -> Result<()> {
     if let Some(programs) = &options.postgres {
         return postgres::run(&runtime, &options, programs);
     }
-    if let Some(items) = options.latency {
-        return latency::run(&runtime, &options, items);
-    }
     if let Some(items) = options.undo {
         return undo::run(&runtime, &options, items);
     }
@@ -278,12 +248,6 @@ fn main() -> Result<()> {
     }
     if options.reads {
         return runtime.block_on(reads::run(&options));
-    }
-    if options.access {
-        return access::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
-    }
-    if options.insights {
-        return insights::run(&runtime, &options.bin_dir, (options.rounds, options.seconds));
     }
     if options.workloads {
         return runtime.block_on(workloads::run(&options));
@@ -305,10 +269,6 @@ fn main() -> Result<()> {
     if options.redis {
         return cache_costs::run(&runtime, &options);
     }
-    if options.dax {
-        let measured = (options.rounds, options.seconds);
-        return cache::run(&runtime, &options.bin_dir, measured);
-    }
     if let Some(items) = options.backup {
         let measured = (options.rounds, options.seconds);
         return backup::run(&runtime, &options.bin_dir, items, measured);
@@ -316,10 +276,6 @@ fn main() -> Result<()> {
     if let Some(items) = options.scale {
         let measured = (options.rounds, options.seconds);
         return scale::run(&runtime, &options.bin_dir, items, measured);
-    }
-    if let Some(items) = options.delete {
-        let measured = options.seconds * u32::try_from(options.rounds)?;
-        return deletion::run(&runtime, &options.bin_dir, items, measured);
     }
     measure_page(&runtime, &options)
 }

@@ -19,9 +19,9 @@ const POSTGRESQL: &str = "postgresql=18.6";
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Seconds for each row in each round. Default: 3, and 600 for the whole run of `latency` and for each side of `steady`.
+    /// Seconds for each row in each round. Default: 3, and 600 for each side of `steady`.
     /// For `overload` and `isolation`, the length of the load: 20. For `load`, that of each rate: 10.
-    #[arg(long, default_value = "3", default_value_ifs([("subject", "latency", "600"), ("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "isolation", "20"), ("subject", "load", "10")]))]
+    #[arg(long, default_value = "3", default_value_ifs([("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "isolation", "20"), ("subject", "load", "10")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
@@ -29,22 +29,15 @@ pub(crate) struct Options {
     /// Compare a table of `--items` items of 100 bytes with one of ten thousand instead, and print the report.
     #[arg(long)]
     scale: bool,
-    /// Delete a table with a tenth of `--items` items and then one with all of them instead, and print the report.
-    #[arg(long, conflicts_with_all = ["scale", "subject", "only"])]
-    delete: bool,
     /// Measure this subject instead, and print the report.
     #[arg(value_enum, conflicts_with = "scale")]
     subject: Option<Subject>,
     /// Measure only the rows whose name contains this text, and print them instead of writing a page. Repeatable.
     #[arg(long, conflicts_with = "scale")]
     only: Vec<String>,
-    /// Number of items in the large table. For `latency` the default is 300000, over four times the engine's cache. For `undo` it is
-    /// a million.
-    #[arg(long, default_value = "10000000", default_value_ifs([("subject", "latency", "300000"), ("subject", "undo", "1000000")]))]
+    /// Number of items in the large table. For `undo` the default is a million.
+    #[arg(long, default_value = "10000000", default_value_if("subject", "undo", "1000000"))]
     items: String,
-    /// For `latency`, the arrival rate in percent of the full rate.
-    #[arg(long, default_value = "50")]
-    load_percent: String,
     /// For `postgres`, `redis` and `load`, also draw the figures into this SVG file.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
@@ -64,8 +57,6 @@ impl Options {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Subject {
-    /// The cache: the latency of hits and misses, and its memory when it is full.
-    Dax,
     /// The cache beside Redis: the processor time of each kind of hit, and the memory of an item.
     Redis,
     /// A coherent cache: how soon other writers show, its hits beside them, and its cost for the database.
@@ -74,18 +65,8 @@ enum Subject {
     Backup,
     /// `stator history` and `stator undo` beside a restore of `--items` items, and an application's p99 meanwhile.
     Undo,
-    /// A global table: latency, cost and catch-up, and a new replica of `--items` items.
-    Regions,
-    /// A trigger: latency, the cost of an idle worker, and the rate of one worker.
-    Trigger,
-    /// The copy of a migration beside `stator import`, with a tenth of `--items` items.
-    Migration,
-    /// The cost of ten policies and encryption.
-    Access,
     /// Polls behind deleted items, and reads from a slow disk. It needs Linux and a C compiler.
     Reads,
-    /// The cost of contributor insights.
-    Insights,
     /// Each application workload on three nodes, with every answer checked.
     Workloads,
     /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
@@ -100,8 +81,6 @@ enum Subject {
     Etcd,
     /// Three nodes beside PostgreSQL with two standbys: writes, reads, YCSB and the application workloads. It needs micromamba.
     Postgres,
-    /// Percentiles at a fixed rate, through a backup and a split.
-    Latency,
     /// Percentiles beside etcd at a fixed rate of new items, and with backups and splits.
     Steady,
     /// One node with `--items` imported items under a memory limit: memory, disk space, a restart, a backup, and the cost of requests.
@@ -177,18 +156,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (_, Some(Subject::Isolation)) => bench.arg("--isolation"),
         (_, Some(Subject::Contention)) => bench.arg("--contention"),
         (Some(_), _) => &mut bench,
-        (None, Some(Subject::Latency)) => {
-            bench.args(["--latency", &options.items, "--load-percent", &options.load_percent])
-        }
         (None, Some(Subject::Layers)) => {
             return run_command(Command::new(bin.join("layers")).arg(&options.seconds));
-        }
-        (None, Some(Subject::Regions)) => return regions(options),
-        (None, Some(Subject::Trigger)) => {
-            return with_cli("trigger_bench.py", &["--seconds", &options.seconds], options);
-        }
-        (None, Some(Subject::Migration)) => {
-            return with_cli("migrate_bench.py", &["--items", &options.items], options);
         }
         (None, Some(Subject::Large)) => return at_scale("large", options),
         (None, Some(Subject::Nodes)) => return at_scale("nodes", options),
@@ -197,16 +166,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Vectors)) => return vectors(options),
         (None, Some(Subject::Load)) => bench.arg("--load"),
         (None, Some(Subject::Reads)) => bench.arg("--reads"),
-        (None, Some(Subject::Access)) => bench.arg("--access"),
-        (None, Some(Subject::Insights)) => bench.arg("--insights"),
-        (None, Some(Subject::Dax)) => bench.arg("--dax"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
         (None, Some(Subject::Undo)) => {
             build_cli(options)?;
             bench.args(["--undo", &options.items])
         }
         (None, None) if options.scale => bench.args(["--scale", &options.items]),
-        (None, None) if options.delete => bench.args(["--delete", &options.items]),
         (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
     };
     run_command(&mut bench)
@@ -275,40 +240,9 @@ fn at_scale(subject: &str, options: &Options) -> Result<()> {
     )
 }
 
-fn regions(options: &Options) -> Result<()> {
-    run_command(
-        Command::new(python::environment(python::DEMO)?.join("python"))
-            .arg("-u")
-            .arg(workspace_root().join("tests/tools/regions_bench.py"))
-            .args([
-                "--seconds",
-                &options.seconds,
-                "--rounds",
-                &options.rounds,
-                "--items",
-                &options.items,
-            ])
-            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node")),
-    )
-}
-
 fn build_cli(options: &Options) -> Result<()> {
     let profile = options.profile();
     run_command(&mut cargo(&["build", "--profile", profile, "--locked", "--package=stator"]))
-}
-
-/// Runs a script of `tests/tools` that measures `stator` with storage nodes.
-fn with_cli(script: &str, arguments: &[&str], options: &Options) -> Result<()> {
-    build_cli(options)?;
-    run_command(
-        Command::new(python::environment(python::DEMO)?.join("python"))
-            .arg("-u")
-            .arg(workspace_root().join("tests/tools").join(script))
-            .args(arguments)
-            .args(["--rounds", &options.rounds])
-            .env("STATOR_STORAGE_NODE", program_path(options.profile(), "storage-node"))
-            .env("STATOR_CLI", program_path(options.profile(), "stator")),
-    )
 }
 
 /// Builds the measured programs and the load generator, but not the Kubernetes parts of the workspace.

@@ -1,73 +1,8 @@
-//! The cost of ten policies and encryption. The two sides take turns, so each ratio compares adjacent periods.
+//! Creates the IAM users that benchmarks sign with.
 
-use std::path::Path;
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::json;
 use stator_tests::client::{Client, Key};
-use stator_tests::load::Load;
-use tokio::runtime::Runtime;
-
-use crate::servers::Servers;
-use crate::{CONNECTIONS_MAX, Row, median, prepare, rows};
-
-/// Ends the label of a deployment with policies and encryption.
-pub(crate) const GUARDED: &str = ", guarded";
-
-pub(crate) fn run(
-    runtime: &Runtime,
-    bin: &Path,
-    (rounds, duration): (usize, Duration),
-) -> Result<()> {
-    println!(
-        "| operation | plain, requests/s | guarded, requests/s | median ratio |\n|---|---|---|---|"
-    );
-    for nodes in [1, 3] {
-        let folder = tempfile::tempdir()?;
-        let servers = runtime.block_on(Servers::start_guarded(bin, folder.path(), nodes))?;
-        runtime.block_on(prepare(&servers))?;
-        let busy = rows(&servers).into_iter().filter(|row| row.connections == CONNECTIONS_MAX);
-        let (guarded, plain): (Vec<_>, Vec<_>) = busy.partition(|row| row.name.ends_with(GUARDED));
-        for (mut plain, mut guarded) in plain.into_iter().zip(guarded) {
-            for round in 0..rounds {
-                let mut sides = [&mut plain, &mut guarded];
-                sides.rotate_left(round % 2);
-                sides.into_iter().try_for_each(|row| measure(row, duration))?;
-            }
-            let ratio = median(
-                plain
-                    .rounds
-                    .iter()
-                    .zip(&guarded.rounds)
-                    .map(|(plain, guarded)| guarded.rate / plain.rate),
-            );
-            println!(
-                "| {} | {:.0} | {:.0} | {ratio:.2} |",
-                plain.name,
-                plain.rate(),
-                guarded.rate()
-            );
-        }
-    }
-    Ok(())
-}
-
-pub(crate) fn measure(row: &mut Row, duration: Duration) -> Result<()> {
-    let Row { address, parser, connections, .. } = *row;
-    let measured = Load {
-        address,
-        opening: (row.opening)(),
-        requests: (row.requests)()?,
-        parser,
-        connections,
-        duration,
-    }
-    .run()?;
-    ensure!(measured.failures == 0, "{}: {:?}", row.name, measured.first_failure);
-    row.rounds.push(measured);
-    Ok(())
-}
 
 /// Nine policies are for other tables. The last one grants the measured table, with a condition on the partition key.
 pub(crate) async fn user_with_ten_policies(admin: &Client) -> Result<Key> {

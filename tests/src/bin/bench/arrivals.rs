@@ -127,3 +127,9 @@ async fn send(
     });
     connections.collect::<FuturesUnordered<_>>().try_collect().await
 }
+
+/// The work of a period in which nothing happens beside the arrivals.
+pub(crate) fn wait(duration: Duration) -> Result<()> {
+    std::thread::sleep(duration);
+    Ok(())
+}

@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use stator_tests::client::{Answer, Client};
@@ -14,10 +16,9 @@ use stator_tests::load::{Load, Measured, http};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-use crate::deletion::item;
 use crate::scale::{disk_mib, load as fill};
 use crate::servers::{Endpoint, Servers, table};
-use crate::{machine, median};
+use crate::{machine, median, scale};
 
 pub(crate) const TABLE: &str = "large";
 const BUCKET: &str = "bench";
@@ -376,4 +377,13 @@ fn rate(rounds: &[Measured]) -> f64 {
 fn micros(rounds: &[Measured], quantile: f64) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
     median(rounds.iter().map(|round| round.latency.value_at_quantile(quantile) as f64 / 1_000.0))
+}
+
+/// An item of 90 bytes that no compression makes much smaller.
+fn item(number: u64) -> Value {
+    let mut random = StdRng::seed_from_u64(number);
+    let value: String = (0..4).map(|_| format!("{:016x}", random.random::<u64>())).collect();
+    let mut item = scale::key(number);
+    item["v"] = json!({"S": value});
+    item
 }

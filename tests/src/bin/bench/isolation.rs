@@ -19,7 +19,7 @@ use crate::pool::{Pool, Requests};
 use crate::probe::Probe;
 use crate::processors::Processors;
 use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
-use crate::{Options, latency, scale};
+use crate::{Options, scale};
 
 const LOUD: &str = "loud";
 const BATCH_ITEMS: usize = 25;
@@ -221,7 +221,7 @@ async fn replays(node: &Endpoint, clients: usize) -> Result<Vec<Vec<Bytes>>> {
         json!({"StreamEnabled": true, "StreamViewType": "NEW_IMAGE"});
     let created = node.client().call_until_ok("CreateTable", &definition, START_LIMIT).await?;
     let arn = &created["TableDescription"]["LatestStreamArn"];
-    scale::put_all(node, LOUD, STREAM_RECORDS, latency::item).await?;
+    scale::put_all(node, LOUD, STREAM_RECORDS, scale::large_item).await?;
     let signer = Requests::new();
     let pool = Pool::new(node.address);
     let call = async |operation, request: Value| {

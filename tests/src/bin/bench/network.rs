@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::time::Instant;
 
-pub(crate) const ONE_WAY: Duration = Duration::from_micros(100);
 /// Large enough for a message of the benchmark in one piece.
 const PIECE_BYTES: usize = 64 * 1024;
 /// In each direction of a connection. More than a sender writes within the delay.

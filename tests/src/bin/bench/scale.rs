@@ -1,6 +1,7 @@
 //! Whether GetItem gets slower with the number of items: a large table and a small one, in one run on one node.
 
 use std::fmt::Write as _;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::time::Duration;
 
@@ -223,4 +224,13 @@ pub(crate) fn disk_mib(folder: &Path) -> Result<f64> {
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
     let bytes = bytes as f64;
     Ok(bytes / f64::from(1 << 20))
+}
+
+/// An item of 1 KB. The value is random, so that compression does not fit the table into the engine's cache.
+pub(crate) fn large_item(number: u64) -> Value {
+    let (mut item, random) = (key(number), RandomState::new());
+    let bytes = (0..120).flat_map(|word| random.hash_one(word).to_le_bytes());
+    let value: String = bytes.map(|byte| char::from(b'a' + byte % 26)).collect();
+    item["value"] = json!({"S": value});
+    item
 }

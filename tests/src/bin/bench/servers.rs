@@ -14,8 +14,7 @@ use stator_launcher::{Member, Server, dev_arguments, free_port, loopback, write_
 use stator_tests::client::{Client, Key, get};
 use stator_tests::node_processes::root_key;
 
-use crate::access::{GUARDED, user_with_ten_policies};
-use crate::network::{ONE_WAY, far};
+use crate::network::far;
 
 // The labels of the deployments, which end the names of their rows.
 pub(crate) const THREE: &str = "three nodes";
@@ -47,20 +46,6 @@ impl Endpoint {
 
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.url, self.key.clone())
-    }
-
-    /// The same server behind a simulated network.
-    pub(crate) fn far(&self) -> Result<Self> {
-        let address = far(self.address, ONE_WAY)?;
-        Ok(Self {
-            label: format!("{}, far", self.label),
-            url: format!("http://{address}"),
-            address,
-            key: self.key.clone(),
-            metrics: self.metrics.clone(),
-            admin: self.admin.clone(),
-            ..*self
-        })
     }
 
     pub(crate) fn resident_mib(&self) -> Result<f64> {
@@ -152,38 +137,6 @@ impl Servers {
         let store = format!("--backup-store=file://{}", store.display());
         let single = servers.cluster_with(SINGLE, 1, &[&store]).await?;
         servers.endpoints.push(single);
-        Ok(servers)
-    }
-
-    /// Two clusters. The second one is encrypted, and its client has ten policies.
-    pub(crate) async fn start_guarded(bin: &Path, folder: &Path, nodes: usize) -> Result<Self> {
-        let mut servers = Self::none(bin, folder)?;
-        let (label, flag) = (if nodes == 1 { SINGLE } else { THREE }, servers.master_key_flag()?);
-        let plain = servers.cluster(label, nodes).await?;
-        let mut guarded =
-            servers.cluster_with(&format!("{label}{GUARDED}"), nodes, &[&flag]).await?;
-        // A cluster answers ListTables before it takes changes.
-        guarded.client().call_until_ok("CreateTable", &table("first"), START_LIMIT).await?;
-        guarded.key = Some(user_with_ten_policies(&guarded.client()).await?);
-        servers.endpoints.extend([plain, guarded]);
-        Ok(servers)
-    }
-
-    /// Redis, a node, and four caches in front of it: with the usual settings, without hits, with a bound, and without hits
-    /// and far from the node.
-    pub(crate) async fn start_caches(bin: &Path, folder: &Path, bound_mib: u32) -> Result<Self> {
-        let mut servers = Self::none(bin, folder)?;
-        servers.start_redis().await?;
-        let store = servers.cluster(SINGLE, 1).await?;
-        let cache = servers.proxy(CACHED, &store).await?;
-        let misses = ["--item-ttl-millis=1"];
-        let misses = servers.proxy_with("misses", &store, &misses).await?;
-        let bound = format!("--cache-size-bytes={}", u64::from(bound_mib) << 20);
-        let bounded = servers.proxy_with("bounded", &store, &[&bound]).await?;
-        let far_misses = ["--item-ttl-millis=1"];
-        let far_misses = servers.proxy_with("far misses", &store.far()?, &far_misses).await?;
-        let caches = [store, cache, misses, bounded, far_misses];
-        servers.endpoints.extend(caches);
         Ok(servers)
     }
 

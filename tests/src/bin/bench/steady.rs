@@ -2,18 +2,20 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use serde_json::json;
+use stator_tests::client::Client;
 use stator_tests::load::{Connection, etcd, http};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::arrivals::{Arrivals, Outcome};
+use crate::arrivals::{Arrivals, Outcome, wait};
 use crate::backup::{TABLE, back_up};
-use crate::latency::{item, print_row, split, wait};
-use crate::servers::{Endpoint, Servers, THREE};
+use crate::scale::large_item as item;
+use crate::servers::{Endpoint, START_LIMIT, Servers, THREE};
 use crate::{Options, machine, scale};
 
 /// Half are writes of new items, and half are strong reads.
@@ -22,6 +24,7 @@ const RATE: f64 = 1_400.0;
 const ITEMS: u64 = 1_000;
 /// The period with background work lasts `1 / BUSY_PARTS` of the steady one, and until its last split has ended.
 const BUSY_PARTS: u32 = 4;
+const SPLIT_LIMIT: Duration = Duration::from_secs(600);
 
 pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<()> {
     println!(
@@ -125,4 +128,33 @@ fn of_etcd(runtime: &Runtime, options: &Options, program: &Path) -> Result<Outco
     let outcome = arrivals.during(Some(RATE), || wait(options.seconds))?;
     print_row("etcd", &outcome);
     Ok(outcome)
+}
+
+/// Asks for more partitions with `WarmThroughput`, and waits for the first split.
+async fn split(node: &Endpoint) -> Result<()> {
+    let admin = Client::new(node.admin.as_ref().context("no admin API")?, node.key.clone());
+    let path = format!("/v1/tables/{TABLE}/partitions");
+    let count = async || {
+        let answer = admin.admin(::http::Method::GET, &path).await?;
+        answer["partitions"].as_array().map(Vec::len).context("no partitions")
+    };
+    let (before, start) = (count().await?, Instant::now());
+    // A partition stands for 1,000 units, and only more than the default of 4,000 has an effect.
+    let units = 1000 * (before.max(4) + 1);
+    let update = json!({"TableName": TABLE, "WarmThroughput": {"WriteUnitsPerSecond": units}});
+    node.client().call_until_ok("UpdateTable", &update, START_LIMIT).await?;
+    while count().await? <= before {
+        ensure!(start.elapsed() < SPLIT_LIMIT, "no split within {SPLIT_LIMIT:?}");
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+    Ok(())
+}
+
+fn print_row(name: &str, outcome: &Outcome) {
+    print!("| {name} | {:.1} | {:.0} | {} |", outcome.seconds, outcome.rate(), outcome.failures);
+    for latency in &outcome.latencies {
+        let ms = |quantile| latency.value_at_quantile(quantile) as f64 / 1e3;
+        print!(" {:.1} / {:.1} / {:.1} |", ms(0.5), ms(0.99), ms(0.999));
+    }
+    println!();
 }

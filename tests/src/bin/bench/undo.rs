@@ -17,9 +17,9 @@ use stator_tests::node_processes::root_key;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::arrivals::Arrivals;
+use crate::arrivals::{Arrivals, wait};
 use crate::backup::{TABLE, recover, until};
-use crate::latency::{item, wait};
+use crate::scale::large_item as item;
 use crate::servers::{Endpoint, START_LIMIT, Servers, THREE};
 use crate::{Options, machine, scale};
 
