@@ -219,6 +219,13 @@ impl TablePlan {
         }
     }
 
+    /// Whether the controller leaves the report to the next reconcile, after the step has had this outcome.
+    ///
+    /// An accepted DeleteTable has usually finished by then. The object then goes, and needs no status.
+    pub fn defers_report(&self, outcome: &Outcome) -> bool {
+        matches!((&self.step, outcome), (TableStep::Delete { .. }, Outcome::Done(_)))
+    }
+
     pub(super) fn again(mut self, again: Duration) -> Self {
         self.again = Some(again);
         self

@@ -62,6 +62,8 @@ pub struct Context {
     pub(super) records: Records,
     /// Lets one Table of each guest at a time check the quotas and take its step.
     pub(super) guests: Lanes,
+    /// Lets one Table of each cluster at a time read the objects that they share.
+    pub(super) cluster_reads: Lanes,
     /// Which cluster restarts its pods for an upgrade.
     pub(super) upgrades: Upgrades,
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
@@ -100,6 +102,7 @@ impl Context {
             rests: Rests::default(),
             records: Records::default(),
             guests: Lanes::new(1),
+            cluster_reads: Lanes::new(1),
             upgrades: Upgrades::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),

@@ -46,6 +46,10 @@ pub(super) struct Rest<T, const RESYNCS: u32>(Mutex<State<T>>);
 
 type Key = (Option<String>, Option<String>);
 
+/// Orders the readings of one kind by their start.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ReadingNumber(u64);
+
 struct State<T> {
     entries: BTreeMap<Key, Entry<T>>,
     last_id: u64,
@@ -62,6 +66,7 @@ struct Cached<T> {
     version: Option<String>,
     /// When the reading began.
     start: Timestamp,
+    number: ReadingNumber,
     /// Whether a caller was told to read again.
     is_renewing: bool,
     seen: Arc<T>,
@@ -90,7 +95,20 @@ impl<T, const RESYNCS: u32> Rest<T, RESYNCS> {
         state.last_id += 1;
         let new = Entry { id: state.last_id, cached: None };
         let id = state.entries.entry(key(object)).or_insert(new).id;
-        Reading { state: &self.0, key: key(object), id, start: context.now(), cached: None }
+        let number = ReadingNumber(state.last_id);
+        Reading { state: &self.0, key: key(object), id, number, start: context.now(), cached: None }
+    }
+
+    /// Returns the number of the reading that has begun last.
+    pub(super) fn last_reading(&self) -> ReadingNumber {
+        ReadingNumber(self.0.lock().last_id)
+    }
+
+    /// Returns the result of a reading that began after `earlier`, unless a change has arrived since.
+    pub(super) fn read_after(&self, object: &ObjectMeta, earlier: ReadingNumber) -> Option<Arc<T>> {
+        let state = self.0.lock();
+        let cached = state.entries.get(&key(object))?.cached.as_ref()?;
+        (cached.number > earlier).then(|| Arc::clone(&cached.seen))
     }
 
     /// Returns what was read for this version of the object, unless a whole reconcile is due.
@@ -122,6 +140,7 @@ pub(super) struct Reading<'a, T> {
     state: &'a Mutex<State<T>>,
     key: Key,
     id: u64,
+    number: ReadingNumber,
     start: Timestamp,
     cached: Option<Cached<T>>,
 }
@@ -129,8 +148,13 @@ pub(super) struct Reading<'a, T> {
 impl<T> Reading<'_, T> {
     /// Caches what was read for this version of the object, unless a change has arrived since the reading began.
     pub(super) fn keep(mut self, object: &ObjectMeta, seen: impl Into<Arc<T>>) {
-        let (version, start) = (object.resource_version.clone(), self.start);
-        self.cached = Some(Cached { version, start, is_renewing: false, seen: seen.into() });
+        self.cached = Some(Cached {
+            version: object.resource_version.clone(),
+            start: self.start,
+            number: self.number,
+            is_renewing: false,
+            seen: seen.into(),
+        });
     }
 }
 

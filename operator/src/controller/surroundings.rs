@@ -42,11 +42,27 @@ pub(super) fn cached(table: &Table, context: &Context) -> Option<Arc<Surrounding
     context.rests.surroundings.seen(&key(table), context)
 }
 
-/// Reads the surroundings from the API server, and keeps them for the other Tables of the cluster.
+/// Returns the surroundings from a read of the API server that began after this call.
+///
+/// The Tables of a cluster read one at a time, and all that have waited share the next read. So the reads of a burst do not grow
+/// with its Tables, and each write still follows a fresh read.
 pub(super) async fn read(
     table: &Table,
     context: &Context,
 ) -> Result<Arc<Surroundings>, ReconcileError> {
+    let cache = &context.rests.surroundings;
+    let earlier = cache.last_reading();
+    let namespace = table.namespace().unwrap_or_default();
+    let queue = format!("{namespace}/{}", table.spec.storage_cluster());
+    let _permit = context.cluster_reads.enter(queue).await;
+    match cache.read_after(&key(table), earlier) {
+        Some(shared) => Ok(shared),
+        None => fetch(table, context).await,
+    }
+}
+
+/// Reads the surroundings from the API server, and keeps them for the other Tables of the cluster.
+async fn fetch(table: &Table, context: &Context) -> Result<Arc<Surroundings>, ReconcileError> {
     let reading = context.rests.surroundings.begin(&key(table), context);
     let namespace = table.namespace().unwrap_or_default();
     let name = table.spec.storage_cluster().to_owned();

@@ -151,6 +151,9 @@ async fn converge(
     let table = noted.as_ref().unwrap_or(before);
     let outcome = do_step(&plan, table, database, context).await?;
     drop(turn);
+    if plan.defers_report(&outcome) {
+        return Ok(context.again(plan.again));
+    }
     let is_refused = matches!(outcome, Outcome::Failed(ServiceError::Refused { .. }));
     let cluster = database.map(|database| &*database.cluster);
     let found = conclude(before, &plan, outcome, cluster, context.now());
@@ -255,6 +258,10 @@ async fn observe(
         Err(error) => ServiceState::Unreachable(error.to_string()),
     };
     if observed.service == ServiceState::Missing {
+        // The other reads decide whether to create the table, which a deleted object never does.
+        if observed.table.metadata.deletion_timestamp.is_some() {
+            return Ok(observed);
+        }
         check_identity(&mut observed, cluster, database, context).await?;
     }
     if observed.service == ServiceState::Missing

@@ -5,8 +5,10 @@ use std::time::Duration;
 use kube::runtime::controller::Action;
 use serde_json::{from_value, json};
 use stator_operator::controller::{
-    access::reconcile_watched_access, dax_cluster::reconcile_watched_dax_cluster,
-    storage_cluster::reconcile_watched_storage_cluster, table::reconcile_watched_table,
+    access::reconcile_watched_access,
+    dax_cluster::reconcile_watched_dax_cluster,
+    storage_cluster::reconcile_watched_storage_cluster,
+    table::{reconcile_table, reconcile_watched_table},
 };
 
 use crate::{
@@ -81,6 +83,43 @@ async fn only_one_table_at_a_time_renews_what_all_have_read() {
     futures::future::join_all((0..8).map(|_| world.resync_table())).await;
     assert!(alone > 0);
     assert_eq!(world.api.take_reads(), alone);
+}
+
+#[tokio::test]
+async fn reconciles_that_wait_together_share_one_read_of_their_cluster() {
+    let world = World::new();
+    world.bring_up().await;
+    let table = from_value(world.api.get(TABLE).unwrap()).unwrap();
+    let reconcile = || Box::pin(reconcile_table(&table, None, &world.context));
+    world.api.take_reads();
+    reconcile().await.unwrap();
+    let of_cluster = world.api.take_reads() - 1;
+
+    futures::future::try_join_all((0..8).map(|_| reconcile())).await.unwrap();
+    // Each reads its own object. The first read of the cluster has begun before the others arrive, so they share a second one.
+    assert_eq!(world.api.take_reads(), 8 + 2 * of_cluster);
+}
+
+#[tokio::test]
+async fn a_quick_deletion_writes_only_its_event_and_the_finalizer() {
+    let world = World::new();
+    world.bring_up().await;
+    let policy = json!({"services.k8s.aws/deletion-policy": "delete"});
+    world.api.change(TABLE, json!({"metadata": {"annotations": policy}}));
+    world.pass().await;
+    let deleted = json!({"deletionTimestamp": "2026-01-02T00:00:00Z", "generation": 9});
+    world.api.change(TABLE, json!({"metadata": deleted}));
+    world.api.take_writes();
+    world.api.take_reads();
+
+    world.resync_table().await;
+    assert!(world.database.table("orders").is_none());
+    assert_eq!(world.api.take_writes(), [""; 0]);
+    let to_delete = world.api.take_reads();
+    world.resync_table().await;
+    assert!(world.api.get(TABLE).is_none());
+    assert!(world.api.take_reads() <= to_delete);
+    assert_eq!(world.api.event_reasons().last().unwrap(), "TableDeleted");
 }
 
 #[tokio::test]
