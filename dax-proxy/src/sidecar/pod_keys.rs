@@ -15,6 +15,7 @@ use parking_lot::RwLock;
 use stator_audit::Session;
 use stator_client::{query, xml};
 use stator_dax_upstream::{SigningKey, Upstream};
+use stator_kit::backoff::Backoff;
 use stator_kit::sigv4::{AccessKey, FoundKey, Keys, Secret, SigV4Error};
 use stator_kit::task::TaskOwner;
 use stator_kit::text;
@@ -91,21 +92,20 @@ impl PodKeys {
     /// Keeps the sidecar's own session valid. Returns at once without a role.
     pub(crate) async fn renew(self: Arc<Self>, tasks: TaskOwner) {
         let Some(role) = &self.role else { return };
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             match self.assume(role, &tasks).await {
                 Ok(key) => {
                     info!(role = role.arn, "assumed the role");
                     self.upstream.key.replace(key);
-                    pause = RETRY_MIN;
+                    backoff.reset();
                     sleep(RETRY_MAX).await;
                     // A session also ends when its role is deleted and created again.
                     timeout(RENEW_AFTER, self.upstream.key.refused.notified()).await.ok();
                 }
                 Err(reason) => {
                     warn!(role = role.arn, reason, "cannot assume the role");
-                    timeout(pause, self.observed.notified()).await.ok();
-                    pause = (pause * 2).min(RETRY_MAX);
+                    timeout(backoff.next_pause(), self.observed.notified()).await.ok();
                 }
             }
         }

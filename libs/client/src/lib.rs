@@ -18,6 +18,7 @@ use http::{Method, Request, Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use stator_kit::backoff::Backoff;
 use stator_kit::clock::SharedClock;
 use stator_kit::http::{AMZ_JSON, ClientError, HttpClient};
 use stator_kit::rng::{OsRandom, RandomSource as _};
@@ -406,13 +407,11 @@ impl Retries {
 
 /// Growing pauses between attempts, each with a random part, so that many clients do not come back at once.
 #[derive(Debug)]
-pub struct Pause {
-    next: Duration,
-}
+pub struct Pause(Backoff);
 
 impl Default for Pause {
     fn default() -> Self {
-        Self { next: PAUSE_FIRST }
+        Self(Backoff::new(PAUSE_FIRST, PAUSE_MAX))
     }
 }
 
@@ -421,8 +420,8 @@ impl Pause {
     #[boxed]
     pub async fn wait(&mut self) {
         let part = u32::try_from(OsRandom.next_u128() % 512).unwrap_or(0);
-        sleep(self.next / 2 + self.next * part / 1024).await;
-        self.next = (self.next * 2).min(PAUSE_MAX);
+        let pause = self.0.next_pause();
+        sleep(pause / 2 + pause * part / 1024).await;
     }
 }
 

@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod allocator;
+pub mod backoff;
 pub mod clock;
 pub mod collections;
 pub mod descriptors;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use stator_catalog::message::finality::{Stamp, encode_request};
 use stator_catalog::message::{DataAnswer, DataRequest, Refusal, decode};
+use stator_kit::backoff::Backoff;
 use stator_kit::task::boxed;
 use stator_model::error::ApiError;
 use stator_replication::rpc::{Service, TransportError};
@@ -141,7 +142,7 @@ impl Cluster {
     ) -> Result<R::Output, RouteError> {
         stator_kit::trace::record_group(routed.group().0);
         let mut hint = None;
-        let mut back_off = BACK_OFF_FIRST;
+        let mut backoff = Backoff::new(BACK_OFF_FIRST, BACK_OFF_MAX);
         let mut tried = 0_usize;
         let mut attempt_time = ATTEMPT_FIRST;
         let call = self.reach.stamps.next_call();
@@ -205,7 +206,8 @@ impl Cluster {
                     RouteError::Stale
                 });
             }
-            let again = Instant::now() + back_off / 2 + self.random.jitter(back_off);
+            let pause = backoff.next_pause();
+            let again = Instant::now() + pause / 2 + self.random.jitter(pause);
             if again >= deadline {
                 return Err(RouteError::Api(self.expired(routed, *unknown, is_reached)));
             }
@@ -213,7 +215,6 @@ impl Cluster {
                 note_stage(Stage::Election);
             }
             Box::pin(self.pause(routed.group(), again)).await;
-            back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
     }
 

@@ -24,6 +24,7 @@ use stator_catalog::rows::{
 use stator_core::change::Change;
 use stator_group::faults;
 use stator_group::faults::Fault;
+use stator_kit::backoff::Backoff;
 use stator_model::operations::JobId;
 use stator_types::Hlc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -54,7 +55,7 @@ struct Pass {
     began_millis: u64,
     depth: Depth,
     left: Vec<SubjectRow>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Backups {
@@ -75,7 +76,7 @@ impl Backups {
                     began_millis,
                     depth,
                     left: state.subjects().collect(),
-                    pause: RETRY_MIN,
+                    backoff: Backoff::new(RETRY_MIN, RETRY_MAX),
                 });
                 work.checked.lock().due.get_or_insert(began_millis);
                 next_pass_at = Instant::now() + timing.check_every;
@@ -95,8 +96,7 @@ impl Backups {
                     self.note_warnings(&self.cluster.catalog.current());
                     pass = None;
                 } else {
-                    wake_at = wake_at.min(Instant::now() + running.pause);
-                    running.pause = (running.pause * 2).min(RETRY_MAX);
+                    wake_at = wake_at.min(Instant::now() + running.backoff.next_pause());
                 }
             }
             if !work.lacking_keys.lock().is_empty() {
