@@ -41,6 +41,7 @@ use stator_dax_upstream::answer::{Answer, CacheOutcome};
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_model::Operation;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::time::{Instant, sleep, timeout};
@@ -527,7 +528,7 @@ fn run(seed: u64, mistake: Option<Mistake>) -> Result<Counts, String> {
 #[test]
 fn no_read_through_any_node_is_older_than_the_last_acknowledged_write() {
     let mut all = Counts::default();
-    for seed in 0..seeds() {
+    for seed in seeds(0..12, 100) {
         let counts = run(seed, None).unwrap();
         all.hits += counts.hits;
         all.page_hits += counts.page_hits;
@@ -540,12 +541,6 @@ fn no_read_through_any_node_is_older_than_the_last_acknowledged_write() {
     // Without hits, and without faults that matter, the test would prove nothing.
     assert!(all.hits > all.other_reads / 4 && all.acknowledged > all.not_acknowledged, "{all:?}");
     assert!(all.successions > 10 && all.page_hits > 30, "{all:?}");
-}
-
-/// Runs of the test above.
-fn seeds() -> u64 {
-    let asked = std::env::var("STATOR_CACHE_MODEL_SEEDS").ok();
-    asked.map_or(12, |seeds| seeds.parse().unwrap())
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 mod frozen;
 mod planted;
+mod seeds;
 
 pub use self::frozen::Frozen;
 pub use self::planted::assert_caught;
+pub use self::seeds::seeds;

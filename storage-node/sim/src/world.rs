@@ -41,11 +41,9 @@ struct World {
     acknowledged: RefCell<BTreeSet<String>>,
 }
 
-/// The seeds of a test: `count` of them, unless variables say otherwise.
+/// The seeds of a test: `count` of them, unless `STATOR_SEEDS` names others.
 fn seeds(count: u64) -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("STATOR_WORLD_FIRST_SEED").unwrap_or(0);
-    first..first + number("STATOR_WORLD_SEEDS").unwrap_or(count)
+    stator_kit::testing::seeds(0..count, 24)
 }
 
 impl World {

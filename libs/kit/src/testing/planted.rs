@@ -3,7 +3,7 @@
 /// Asserts that the history of the seed `pinned` shows a planted bug. `is_caught` runs the history of one seed.
 ///
 /// Any change to the timing of the code under test changes that history. So if `pinned` no longer shows the bug, this tries
-/// `others`, and the test fails only if none does. With the variable `STATOR_STRICT_SEEDS`, which `cargo xtask test --long` sets, it
+/// `others`, and the test fails only if none does. With `STATOR_SEEDS=long`, which `cargo xtask test --long` sets, it
 /// also fails for a seed that is out of date, and names the seed to pin.
 ///
 /// # Panics
@@ -14,7 +14,7 @@ pub fn assert_caught(
     others: impl IntoIterator<Item = u64>,
     is_caught: impl FnMut(u64) -> bool,
 ) {
-    let is_strict = std::env::var_os("STATOR_STRICT_SEEDS").is_some();
+    let is_strict = super::seeds::is_long_run();
     if let Err(problem) = check(pinned, others, is_caught, is_strict) {
         panic!("{problem}");
     }

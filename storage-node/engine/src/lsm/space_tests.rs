@@ -1,6 +1,6 @@
 //! Counts the bytes of the real engine on a scaled-down disk, through years of compactions in simulated time.
 //!
-//! A file has 128 KiB instead of 64 MiB. `STATOR_ENGINE_SEEDS` runs more histories.
+//! A file has 128 KiB instead of 64 MiB.
 
 mod applications;
 mod rig;
@@ -19,8 +19,7 @@ use crate::fixtures::key;
 use crate::{Engine as _, Keyspace};
 
 fn seeds() -> impl Iterator<Item = u64> {
-    let seeds = std::env::var("STATOR_ENGINE_SEEDS").map_or(1, |seeds| seeds.parse().unwrap());
-    (0..seeds).inspect(|seed| println!("seed {seed}"))
+    stator_kit::testing::seeds(0..1, 30).inspect(|seed| println!("seed {seed}"))
 }
 
 /// Returns the numbers in the order of their hashes, so that every flush overlaps all tables, as with partition keys.

@@ -21,7 +21,7 @@ use crate::world::World;
 /// Three nodes that vote, and one that only follows.
 pub(crate) const NODES: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), LEARNER];
 const CLIENTS: u64 = 3;
-/// Seeds of the normal run. `STATOR_SIM_SEED=n` runs one seed, `STATOR_SIM_SEEDS=n` that many.
+/// Seeds of the normal run.
 const SEEDS: u64 = 3;
 /// When faults end, and when clients do.
 const FAULTS_END: Duration = Duration::from_millis(14_800);
@@ -270,12 +270,7 @@ pub(crate) async fn check_counts(world: Arc<World>, history: Arc<Mutex<History>>
 }
 
 fn seeds() -> Vec<u64> {
-    let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    match (number("STATOR_SIM_SEED"), number("STATOR_SIM_SEEDS")) {
-        (Some(seed), _) => vec![seed],
-        (None, Some(count)) => (0..count).collect(),
-        (None, None) => (0..SEEDS).collect(),
-    }
+    stator_kit::testing::seeds(0..SEEDS, 40).collect()
 }
 
 #[test]
@@ -292,7 +287,7 @@ fn three_nodes_keep_their_promises_under_faults() {
                 println!("{line}");
             }
             panic!(
-                "seed {seed} broke:\n{}\nagain: STATOR_SIM_SEED={seed} cargo test -p stator-storage-node-replication --test sim \
+                "seed {seed} broke:\n{}\nagain: STATOR_SEEDS={seed}..{seed} cargo test -p stator-storage-node-replication --test sim \
                  three_nodes -- --nocapture",
                 report.violations.join("\n")
             );

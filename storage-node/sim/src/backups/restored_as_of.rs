@@ -12,7 +12,7 @@
 //!
 //! In every other pair of histories, the partitions of the table split and move meanwhile.
 //!
-//! A switch puts a bug in: [`Fault`]. The last three tests expect that it is noticed. `STATOR_RESTORE_SEEDS=n` runs n histories.
+//! A switch puts a bug in: [`Fault`]. The last three tests expect that it is noticed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +39,7 @@ use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_model::operations::{JobId, RestoreTableToPointInTimeRequest};
 use stator_model::value::{AttributeValue, Item};
 use stator_table::StoredItem;
@@ -514,9 +515,9 @@ fn one_history_keeps_the_invariants() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_table_restored_to_a_moment_has_exactly_the_writes_up_to_it() {
-    let asked = std::env::var("STATOR_RESTORE_SEEDS").ok();
-    let seeds = asked.map_or(SEEDS, |seeds| seeds.parse().unwrap());
-    for seed in (0..seeds).chain(FIRST_MERGING_SEED..FIRST_MERGING_SEED + seeds / 2) {
+    let merging = FIRST_MERGING_SEED;
+    let merging = seeds(merging..merging + SEEDS / 2, merging + 12);
+    for seed in BTreeSet::from_iter(seeds(0..SEEDS, 24).chain(merging)) {
         let violations = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
     }

@@ -5,8 +5,6 @@
 //! A client writes to a table with recovery while something happens to the store or to all volumes. Afterwards each cluster that is
 //! left restores every second and every backup that it offers. The model knows every version of every item from the cluster's own
 //! engines. Each history in the store is also read without a cluster, and has to be that of one writer.
-//!
-//! `STATOR_STORE_SEEDS=n` runs n histories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +29,7 @@ use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_model::operations::BackupStatus;
 use stator_tables::describe::seconds;
 use tokio::time::{Instant, sleep};
@@ -418,8 +417,7 @@ fn one_history_keeps_the_invariants() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn all_that_is_offered_restores_exactly() {
-    let seeds = std::env::var("STATOR_STORE_SEEDS").map_or(10, |seeds| seeds.parse().unwrap());
-    assert_holds(0..seeds);
+    assert_holds(seeds(0..10, 80));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_kit::rng::{RandomSource, SeededRandom};
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_replication::NodeId;
 use stator_transactions::{TransactAction, TransactWrite};
 use tokio::time::{Instant, sleep, timeout};
@@ -207,9 +208,7 @@ fn run(seed: u64, seconds: u32) -> Result<BTreeMap<String, String>, String> {
 
 #[test]
 fn regions_converge_and_no_acknowledged_write_is_lost() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first: u64 = number("STATOR_GLOBAL_FIRST_SEED", 1);
-    for seed in first..first + number("STATOR_GLOBAL_SEEDS", 1) {
+    for seed in seeds(1..2, 13) {
         println!("seed {seed}");
         let items = run(seed, 50).unwrap_or_else(|problem| panic!("seed {seed}: {problem}"));
         assert!(items.len() > 30, "seed {seed} has written too little");

@@ -12,6 +12,7 @@ use stator_global::soon;
 use stator_group::faults::{self, Fault};
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use tokio::time::sleep;
 
 use super::world::{NAMES, PAST_SECONDS, SECOND, TABLE, World};
@@ -267,9 +268,7 @@ fn run(seed: u64, events: u32) -> Outcome {
 
 #[test]
 fn no_item_disappears_when_replicas_come_and_go_in_any_order() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first: u64 = number("STATOR_GLOBAL_FIRST_SEED", 1);
-    for seed in first..first + number("STATOR_GLOBAL_SEEDS", 1) {
+    for seed in seeds(1..2, 13) {
         println!("seed {seed}");
         run(seed, 14).unwrap_or_else(|problem| panic!("seed {seed}: {problem}"));
     }

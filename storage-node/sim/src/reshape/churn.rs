@@ -1,7 +1,7 @@
 //! Invariants 1 to 5, 7 and 9 in one history: clients write while nodes crash, lose their volumes or get old ones back, join and leave, groups begin and
 //! end, and partitions split, move and merge. Leaders read by their leases.
 //!
-//! Source: ARCHITECTURE.md, "Invariants". `STATOR_CHURN_SEEDS=n` runs n histories, from `STATOR_CHURN_FIRST_SEED` on.
+//! Source: ARCHITECTURE.md, "Invariants".
 
 use std::time::Duration;
 
@@ -10,11 +10,12 @@ use stator_core::options::{PartitionLimits, Upkeep};
 use stator_group::faults;
 use stator_group::faults::Fault;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_types::Hlc;
 use tokio::time::Instant;
 
 use super::clients::NAME;
-use super::history::{History, level_of, number_in};
+use super::history::{History, level_of};
 use crate::backups::moments::{check_moments, restorable, switch_recovery_on};
 use stator_harness::churn::{Churn, Counts};
 use stator_harness::{Guarding, Surroundings, TestNodes, assert_repeats, simulate};
@@ -76,13 +77,12 @@ fn one_history_keeps_the_invariants() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn the_invariants_hold_while_nodes_groups_and_partitions_come_and_go() {
-    let first = number_in("STATOR_CHURN_FIRST_SEED").unwrap_or(0);
+    let wanted = seeds(0..SEEDS, 24);
     let mut all = Counts::new();
-    let end = first + number_in("STATOR_CHURN_SEEDS").unwrap_or(SEEDS);
-    for seed in first.. {
-        if seed >= end {
+    for seed in wanted.start.. {
+        if seed >= wanted.end {
             let missing = EVENTS.into_iter().find(|what| all.get(what) <= Some(&0));
-            let Some(what) = missing.filter(|_| first == 0) else { break };
+            let Some(what) = missing.filter(|_| wanted.start == 0) else { break };
             assert!(seed < SEEDS_WITH_BUG, "no {what}: {all:?}");
         }
         println!("seed {seed}");

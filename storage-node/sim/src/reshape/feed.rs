@@ -3,8 +3,7 @@
 //!
 //! Source: ARCHITECTURE.md, "Invariants"; ADR 0104.
 //!
-//! Each write has a key of its own, so the report of one write cannot hide that another is missing. `STATOR_FEED_SEEDS=n` runs n
-//! histories.
+//! Each write has a key of its own, so the report of one write cannot hide that another is missing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +22,7 @@ use stator_harness::churn::Counts;
 use stator_harness::{TestNodes, simulate};
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_replication::GroupId;
 use stator_reshape::plan::Shape;
 use stator_table::keys::{PREFIX_LEN, item_key};
@@ -30,7 +30,7 @@ use stator_transactions::{TransactAction, TransactWrite};
 use tokio::time::{Instant, sleep};
 
 use super::clients::{Key, NAME, append, control, create, delete, primary, soon};
-use super::history::{level_of, number_in};
+use super::history::level_of;
 
 const SEEDS: u64 = 8;
 const SEEDS_WITH_BUG: u64 = 40;
@@ -172,7 +172,7 @@ fn one_history_has_no_mark_that_skips_a_write() {
 #[ignore = "cargo xtask test --extended"]
 fn no_mark_skips_a_write_while_partitions_move_and_nodes_are_cut_off() {
     let mut all = Counts::new();
-    for seed in 1..=number_in("STATOR_FEED_SEEDS").unwrap_or(SEEDS) {
+    for seed in seeds(1..SEEDS + 1, 33) {
         let (skipped, counts) = simulate(run(seed, None));
         assert_eq!(skipped, [], "seed {seed}");
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);

@@ -3,7 +3,7 @@
 //! Source: ARCHITECTURE.md, "Invariants"; ADR 0032.
 //!
 //! Each write appends its own number to the lists of one item, or of three in a transaction. So the last lists show every write that
-//! was lost, made twice or made in part, and every read must be a beginning of them. `STATOR_RESHAPE_SEEDS=n` runs n histories.
+//! was lost, made twice or made in part, and every read must be a beginning of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -24,6 +24,7 @@ use stator_group::faults::Fault;
 use stator_items::page::PageQuery;
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_replication::GroupId;
 use stator_table::ItemHeader;
 use stator_table::change_log::StreamRecord;
@@ -400,10 +401,6 @@ async fn run(seed: u64, fault: Option<Fault>) -> (Vec<String>, Counts) {
     found
 }
 
-pub(super) fn number_in(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok().map(|text| text.parse().unwrap())
-}
-
 #[test]
 fn one_history_keeps_the_invariants() {
     let (violations, _) = simulate(run(0, None));
@@ -413,9 +410,8 @@ fn one_history_keeps_the_invariants() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn no_write_is_lost_or_made_twice_while_partitions_split_move_and_merge() {
-    let first = number_in("STATOR_RESHAPE_FIRST_SEED").unwrap_or(0);
     let mut all = Counts::new();
-    for seed in first..first + number_in("STATOR_RESHAPE_SEEDS").unwrap_or(SEEDS) {
+    for seed in seeds(0..SEEDS, 32) {
         let (violations, counts) = simulate(run(seed, None));
         assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
         counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);

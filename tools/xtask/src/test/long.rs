@@ -16,21 +16,8 @@ use crate::{conda, dependency_cache, kubernetes, nextest, python, sdks, setup, t
 
 /// The variables that make seeded tests longer.
 const SEEDS: &[(&str, &str)] = &[
-    ("STATOR_STRICT_SEEDS", "1"),
-    ("STATOR_ENGINE_SEEDS", "30"),
-    ("STATOR_SIM_SEEDS", "40"),
-    ("STATOR_APPLICATION_SEEDS", "12"),
-    ("STATOR_CHURN_SEEDS", "24"),
-    ("STATOR_RESHAPE_SEEDS", "32"),
-    ("STATOR_FEED_SEEDS", "32"),
-    ("STATOR_HOT_SEEDS", "24"),
-    ("STATOR_LATE_SEEDS", "16"),
-    ("STATOR_RESTORE_SEEDS", "24"),
-    ("STATOR_STORE_SEEDS", "80"),
-    ("STATOR_GLOBAL_SEEDS", "12"),
+    ("STATOR_SEEDS", "long"),
     ("STATOR_GLOBAL_MODEL_EVENTS", "3"),
-    ("STATOR_WORLD_SEEDS", "24"),
-    ("STATOR_CACHE_MODEL_SEEDS", "100"),
     ("STATOR_SIM_NODES", "15"),
     ("STATOR_PLACEMENT_NODES", "30"),
     ("STATOR_MODEL_NODES", "200"),

@@ -7,6 +7,7 @@ use stator_core::options::Upkeep;
 use stator_formats::FormatLevel;
 use stator_harness::{TestNodes, simulate};
 use stator_kit::rng::RandomSource as _;
+use stator_kit::testing::seeds;
 use stator_workloads::{
     Application, Client, Endpoint, Failure, Outcome, Pending, Request, Settings, Totals, Workload,
 };
@@ -102,9 +103,7 @@ async fn history(seed: u64) -> Result<Vec<Totals>, Failure> {
 
 #[test]
 fn applications_get_correct_answers_through_crashes_cuts_and_splits() {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("STATOR_APPLICATION_FIRST_SEED").unwrap_or(0);
-    for seed in first..first + number("STATOR_APPLICATION_SEEDS").unwrap_or(1) {
+    for seed in seeds(0..1, 12) {
         let totals = simulate(history(seed)).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
         assert!(totals.iter().all(|totals| totals.writes > 0), "seed {seed}: {totals:?}");
     }

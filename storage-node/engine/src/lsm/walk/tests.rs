@@ -106,12 +106,10 @@ fn compare(snapshot: &dyn EngineSnapshot, random: &mut StdRng, mut meanwhile: im
     assert!(walked.eq(scanned), "{direction:?} {lower:?} {upper:?}");
 }
 
-/// `STATOR_WALK_SEEDS` makes this longer.
 #[test]
 fn a_walk_finds_what_a_scan_finds_whatever_happens_around_it() {
-    let seeds = std::env::var("STATOR_WALK_SEEDS").map_or(2, |it| it.parse().unwrap());
     let large = Bytes::from(vec![1; 600_000]);
-    for seed in 0..seeds {
+    for seed in stator_kit::testing::seeds(0..2, 2) {
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         drop(open(directory.path()));
         let engine = without_threads(directory.path());

@@ -10,6 +10,7 @@ use stator_engine::{EngineError, EngineSnapshot, MemoryEngine};
 use stator_kit::clock::ManualWallClock;
 use stator_kit::rng::{RandomSource as _, SeededRandom};
 use stator_kit::task::TaskOwner;
+use stator_kit::testing::seeds;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -188,12 +189,12 @@ fn append(term: u64, previous: Option<(u64, u64)>, entries: &[(u64, u64)]) -> As
 /// In these histories, a leader contradicts a committed membership or entries that both logs have.
 const RARE_SEEDS: [u64; 9] = [102, 106, 119, 124, 177, 331, 363, 404, 426];
 
-/// `STATOR_SIM_SEEDS` sets the number of histories.
 #[test]
 fn no_message_or_answer_of_a_peer_stops_a_group() {
-    let seeds = std::env::var("STATOR_SIM_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
     let (mut led, mut applied, mut failures) = (0, 0, Vec::new());
-    for seed in (0..seeds).chain(RARE_SEEDS) {
+    let seeds = seeds(0..40, 40);
+    let histories = seeds.end - seeds.start;
+    for seed in seeds.chain(RARE_SEEDS) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
             let (replication, owner) = start(seed, Gate::default()).await;
@@ -216,7 +217,7 @@ fn no_message_or_answer_of_a_peer_stops_a_group() {
         });
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(led > 0 && applied > seeds, "led {led} times, applied {applied} entries");
+    assert!(led > 0 && applied > histories, "led {led} times, applied {applied} entries");
 }
 
 #[tokio::test(start_paused = true)]

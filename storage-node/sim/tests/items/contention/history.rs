@@ -4,7 +4,7 @@
 //!
 //! Each write counts, and stores its own id and that of the write before it. So the stream names the only order in which the writes can
 //! have happened. The history is linearizable if each answer shows a state of that order, and if no request sees an older state than one
-//! that had ended before it began. `STATOR_HOT_SEEDS=n` runs n histories.
+//! that had ended before it began.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Bound;
@@ -17,6 +17,7 @@ use stator_formats::FormatLevel;
 use stator_group::faults::{self, Fault};
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_table::change_log::{StreamRecord, position_of, stream_prefix};
 use stator_table::codec::decode_attributes;
 use stator_table::keys::after_prefix;
@@ -210,8 +211,7 @@ fn a_hot_item_is_linearizable() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_hot_item_is_linearizable_in_every_history() {
-    let seeds = std::env::var("STATOR_HOT_SEEDS").map_or(SEEDS, |text| text.parse().unwrap());
-    (1..seeds).for_each(assert_linearizable);
+    seeds(1..SEEDS, 24).for_each(assert_linearizable);
 }
 
 #[test]

@@ -3,7 +3,6 @@
 //! Each script has an item or a tag of its own. Its last write undoes what a late message of an
 //! earlier step would do. A script that gets a 500 proves nothing, and is dropped. At the end, when
 //! all messages have arrived, each item must be as its script has left it.
-//! `STATOR_LATE_SEEDS=n` runs n histories.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -21,6 +20,7 @@ use stator_harness::{Delays, TestNodes, simulate, write};
 use stator_items::write::ItemWrite;
 use stator_kit::rng::RandomSource as _;
 use stator_kit::testing::assert_caught;
+use stator_kit::testing::seeds;
 use stator_model::error::ApiError;
 use stator_replication::NodeId;
 use stator_transactions::{TransactAction, TransactWrite};
@@ -275,8 +275,7 @@ fn a_retry_that_changes_nothing_is_final_although_its_partition_ends() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn no_message_takes_effect_after_its_answer_in_any_history() {
-    let seeds = std::env::var("STATOR_LATE_SEEDS").map_or(SEEDS, |text| text.parse().unwrap());
-    (1..seeds).for_each(assert_final);
+    seeds(1..SEEDS, 16).for_each(assert_final);
 }
 
 fn is_caught(fault: Fault, pinned: u64) {
