@@ -4,6 +4,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from access_support import DENIED, Caller, allow, code, policy
@@ -76,6 +77,26 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
         assert answers == ([DENIED, None] if is_encrypted else ["UnrecognizedClientException"] * 2)
         assert "Repeat any revocation" in str(report)
         assert ("create new access keys" in str(report)) != is_encrypted
+
+
+def test_no_restored_identity_can_take_the_name_of_a_table_that_is_still_to_come(tmp_path: pathlib.Path) -> None:
+    names = [f"orders-{number:02}" for number in range(12)]
+    with started(tmp_path / "lost", has_key=False) as lost:
+        admin, store = Caller(lost.url("api")), lost.folder / "backups"
+        for name in names:
+            admin.new_table(TableName=name)
+            back_up(lost, name)
+        user = admin.new_user()
+        until(lambda: subprocess.run(["grep", "-rq", user.name, store]).returncode == 0)
+    with started(tmp_path / "new", has_key=False) as new, ThreadPoolExecutor(1) as pool:
+        iam = admin.at(new.url("api")).client("iam")
+        assert not iam.list_users()["Users"] and not new.db.list_tables()["TableNames"]
+        restore = pool.submit(new.admin, "/v1/restore-cluster", {"location": store.as_uri()})
+        while not restore.done() and not iam.list_users()["Users"]:
+            pass
+        assert new.db.list_tables()["TableNames"] == names
+        restore.result()
+        assert iam.list_users()["Users"]
 
 
 def test_a_backup_without_saved_rights_restores_its_policy_without_effect(tmp_path: pathlib.Path) -> None:

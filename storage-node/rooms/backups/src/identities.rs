@@ -88,13 +88,22 @@ impl StreamRights {
     }
 }
 
-/// The table policies and scalable targets of a lost cluster, kept until their tables are restored.
+/// The rows of a lost cluster's users, roles and policies.
+struct SavedIdentities {
+    rows: Vec<Change>,
+    /// Only an encrypted file has secrets.
+    is_encrypted: bool,
+}
+
+/// The identities, table policies and scalable targets of a lost cluster, kept until they are restored.
 #[derive(Default)]
 pub(super) struct RestoredRights {
     /// By TableId. `None` if the lost cluster never enforced a policy.
     table_policies: Option<BTreeMap<String, TablePolicy>>,
     /// By table name.
     targets: BTreeMap<String, Vec<Target>>,
+    /// `None` if the store has no usable file of them.
+    identities: Option<SavedIdentities>,
     /// The tables whose newest tags the lost cluster has not saved.
     with_old_tags: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -264,13 +273,12 @@ impl Backups {
         }
     }
 
-    /// Restores the newest identities in `store`, and returns the rights that belong to tables. A damaged file gives only a
-    /// warning, so that the tables can still be restored.
-    pub(super) async fn restore_identities_from(
+    /// Returns the newest identities in `store`, with the rights that belong to tables. A damaged file gives only a warning, so
+    /// that the tables can still be restored.
+    pub(super) async fn read_rights(
         &self,
         store: &BackupStore,
     ) -> Result<RestoredRights, ApiError> {
-        let skipped = |reason| format!("The identities were not restored: {reason}");
         let found = match identities::newest(store).await.map_err(JobError::from) {
             // The rule ignores the other files in the store, because a forger could replace them all.
             Ok(Some(found)) if !found.is_encrypted && self.has_master_key() => {
@@ -284,13 +292,12 @@ impl Backups {
             Err(JobError::Permanent(reason)) => {
                 return Ok(RestoredRights {
                     table_policies: Some(BTreeMap::new()),
-                    warnings: vec![skipped(reason)],
+                    warnings: vec![skipped(&reason)],
                     ..RestoredRights::default()
                 });
             }
             Err(problem) => return Err(into_api_error(problem)),
         };
-        let plain = "The identities come from an unencrypted file, which has no secrets. Review them, and create new access keys";
         let (mut table_policies, mut rows, mut warnings) =
             (BTreeMap::new(), Vec::new(), Vec::new());
         let mut targets = BTreeMap::<String, Vec<Target>>::new();
@@ -312,6 +319,26 @@ impl Backups {
                 rows.push(Change { key, value: Some(value.into()) });
             }
         }
+        Ok(RestoredRights {
+            table_policies: Some(table_policies),
+            targets,
+            identities: Some(SavedIdentities { rows, is_encrypted: found.is_encrypted }),
+            warnings,
+            with_old_tags: Vec::new(),
+        })
+    }
+
+    /// Restores the identities that `rights` has from `store`, and adds the warnings about them.
+    pub(super) async fn restore_identities(
+        &self,
+        store: &BackupStore,
+        rights: &mut RestoredRights,
+    ) -> Result<(), ApiError> {
+        let Some(SavedIdentities { rows, is_encrypted }) = rights.identities.take() else {
+            return Ok(());
+        };
+        let warnings = &mut rights.warnings;
+        let plain = "The identities come from an unencrypted file, which has no secrets. Review them, and create new access keys";
         // The folder is named after the lost cluster, in whichever store it is.
         let url = store.to_string();
         let before = Arc::clone(&self.cluster.catalog.current().identities);
@@ -324,8 +351,7 @@ impl Backups {
             Ok(kept) => {
                 let as_saved = "The identities are as the lost cluster last saved them. Repeat any revocation from its last seconds, or from a time when its backups were failing";
                 warnings.extend((!rows.is_empty()).then(|| as_saved.to_owned()));
-                warnings
-                    .extend((!found.is_encrypted && !rows.is_empty()).then(|| plain.to_owned()));
+                warnings.extend((!is_encrypted && !rows.is_empty()).then(|| plain.to_owned()));
                 warnings.extend((!kept.is_empty()).then(|| {
                     format!(
                         "This cluster keeps its own identities of these names: {}",
@@ -334,13 +360,12 @@ impl Backups {
                 }));
             }
             Err(error) if error.code.is_retryable() => return Err(error),
-            Err(error) => warnings.push(skipped(error.to_string())),
+            Err(error) => warnings.push(skipped(&error.to_string())),
         }
-        Ok(RestoredRights {
-            table_policies: Some(table_policies),
-            targets,
-            warnings,
-            with_old_tags: Vec::new(),
-        })
+        Ok(())
     }
+}
+
+fn skipped(reason: &str) -> String {
+    format!("The identities were not restored: {reason}")
 }

@@ -132,7 +132,7 @@ impl Backups {
         let Inventory { tables: found, unreadable } =
             self.find_tables_and_keys(&store, limit).await.map_err(into_api_error)?;
         warnings.extend(unreadable.into_iter().chain(self.unguarded_warning(&store)));
-        let mut rights = self.restore_identities_from(&store).await?;
+        let mut rights = self.read_rights(&store).await?;
 
         let common = wanted.unwrap_or_else(|| common_moment(found.values()));
         let mut tables = Vec::new();
@@ -153,6 +153,8 @@ impl Backups {
             tables.push(restored.await);
             warnings.extend(found.warnings());
         }
+        // Last, because an application that creates its missing table would otherwise take the name of one that is to come back.
+        self.restore_identities(&store, &mut rights).await?;
         warnings.extend(rights.into_warnings().into_iter().chain(split_warning(&tables)));
         for warning in &warnings {
             tracing::warn!(%store, warning, "a cluster is restored");
