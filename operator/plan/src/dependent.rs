@@ -4,10 +4,17 @@ use super::{Health, hibernation, lineage, storage_cluster::due_restore, table::C
 use crate::crd::{
     Reason, StorageCluster,
     condition::{self, AVAILABLE, DEGRADED, READY},
+    lineage::Phase,
 };
+use crate::names::StorageNames;
 
 /// Whether the tables of a cluster can be managed now.
 pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
+    state(cluster, lineage::is_held(cluster))
+}
+
+/// `is_held` says that the caller must wait for the data of the cluster's predecessors.
+fn state(cluster: &StorageCluster, is_held: bool) -> ClusterState {
     if let Some(health) = hibernation::of_dependent(cluster) {
         return ClusterState::Hibernating(health);
     }
@@ -23,7 +30,7 @@ pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
     {
         return ClusterState::Degraded(degraded.message.clone().unwrap_or_default());
     }
-    if lineage::is_held(cluster) {
+    if is_held {
         let why = "it must have the data of its predecessors first; see its conditions".to_owned();
         return match condition::find(conditions, DEGRADED) {
             Some(degraded) if degraded.is_true() => ClusterState::Degraded(why),
@@ -44,9 +51,18 @@ pub fn cluster_state(cluster: &StorageCluster) -> ClusterState {
     }
 }
 
+/// Whether the identities of a cluster can be managed now.
+///
+/// They can as soon as the storage nodes have accepted a restore. It brings back identities whose objects may be gone, and their
+/// revocation must not wait until the largest table is loaded.
+pub fn manages_identities(cluster: &StorageCluster) -> bool {
+    let is_restoring = cluster.lineage().is_some_and(|status| status.phase == Phase::Restoring);
+    state(cluster, lineage::is_held(cluster) && !is_restoring) == ClusterState::Available
+}
+
 /// The health of an object whose storage cluster does not serve. It is degraded only if the cluster is.
 pub fn waiting_for(cluster: &StorageCluster) -> Health {
-    let name = cluster.metadata.name.as_deref().unwrap_or_default();
+    let name = StorageNames::of(cluster).reference();
     let (available, reason) = (false, Reason::WaitingForStorageCluster);
     let message = format!("StorageCluster {name} is not available");
     match cluster_state(cluster) {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use self::conclusion::Step;
 use super::{
     Health,
+    service_error::ServiceError,
     storage_cluster::{SOON, StoragePlan, StorageReport, due_restore},
     table::{LATER, annotation, loss::ACCEPT_ANNOTATION},
 };
@@ -127,15 +128,26 @@ pub fn in_store(before: LineageStatus, folder: &str) -> LineageStatus {
     LineageStatus { phase, store, ..before }
 }
 
-/// Notes why a pass has failed. An error that differs only in its end, as by the id of a request, leaves the status alone.
-pub fn failed(cluster: &StorageCluster, before: LineageStatus, error: String) -> LineageStatus {
+/// Returns the status and the step after a pass has failed. An error that differs only in its end, as by the id of a request,
+/// leaves the status alone.
+///
+/// A request that has not reached a node says nothing about the store. A held cluster then only waits, and does not offer to accept a loss.
+pub fn failed(
+    cluster: &StorageCluster,
+    before: LineageStatus,
+    error: &ServiceError,
+) -> (LineageStatus, Option<Step>) {
+    if matches!(error, ServiceError::NotSent(_)) && is_held(cluster) {
+        return (before, Some(Step::Wait(format!("a storage node cannot be reached: {error}"))));
+    }
+    let error = error.to_string();
     let start = |text: &str| text.chars().take(100).collect::<String>();
     let problem = before.problem.clone().filter(|known| start(known) == start(&error));
     let phase = match before.phase {
         Phase::Searching if !waits(cluster) => Phase::Unrecorded,
         phase => phase,
     };
-    LineageStatus { phase, problem: problem.or(Some(error)), ..before }
+    (LineageStatus { phase, problem: problem.or(Some(error)), ..before }, None)
 }
 
 /// What one reconcile has learned about a cluster's predecessors.

@@ -13,6 +13,9 @@ pub enum ServiceError {
         /// The service's explanation.
         message: String,
     },
+    /// The request has not reached the service.
+    #[error("{0}")]
+    NotSent(String),
     /// There was no answer, or one that asks to try again. The change may have been made or not.
     #[error("{0}")]
     Unreachable(String),

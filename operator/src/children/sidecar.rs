@@ -17,7 +17,7 @@ use super::{
 use crate::{
     defaults::Defaults,
     diff::quantity,
-    names::{DAX_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames},
+    names::{DAX_PORT, DISPOSABLE_VOLUMES_ANNOTATION, DaxNames, StorageNames},
 };
 
 /// Requests a cache. The value names the DaxCluster: `NAME` in the same namespace, or `NAMESPACE/NAME` for a guest; `false` requests none.
@@ -309,7 +309,10 @@ pub fn likely_mistake(pod: &Pod) -> Option<String> {
         ));
     }
     let has_role = annotation(pod, IDENTITY_ANNOTATION).is_some_and(|name| name != "false");
-    (!has_role && annotation(pod, CREDENTIALS_ANNOTATION).is_none()).then(|| {
+    let has_key = annotation(pod, CREDENTIALS_ANNOTATION).is_some();
+    // A sidecar for the cache of another namespace gets no key at all.
+    let is_guest = StorageNames::of_host(cache).is_some();
+    (!has_role && !has_key && !is_guest).then(|| {
         format!("{SIDECAR_ANNOTATION}: the sidecar gets the root key; add {IDENTITY_ANNOTATION} or {CREDENTIALS_ANNOTATION}")
     })
 }

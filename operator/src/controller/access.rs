@@ -30,7 +30,7 @@ use crate::{
             Entities, Entity, Kind,
             wanted::{Objects, Wanted, policy_entity, role_entity, user_entity},
         },
-        dependent::waiting_for,
+        dependent::{manages_identities, waiting_for},
         table::ClusterState,
     },
     service::{IamService, ServiceError, iam},
@@ -223,10 +223,11 @@ async fn converge(
         reason: Reason::WaitingForStorageCluster,
         message: format!("StorageCluster {} is {state}", cluster.name_any()),
     };
-    match cluster_state(cluster) {
-        _ if is_paused(cluster) => return Err(waiting("paused")),
-        ClusterState::Available => (),
-        _ => return Err(waiting_for(cluster)),
+    if is_paused(cluster) {
+        return Err(waiting("paused"));
+    }
+    if !manages_identities(cluster) {
+        return Err(waiting_for(cluster));
     }
     let database = Database::connect(cluster, context).await.map_err(apply_failed)?;
     let iam = database.ok_or_else(|| waiting("without the operator's key"))?.iam(context);
@@ -398,6 +399,8 @@ fn apply_failed(error: impl Into<ReconcileError>) -> Health {
 fn call_failed(error: &ServiceError) -> Health {
     match error {
         ServiceError::Refused { .. } => problem(Reason::Refused, error.to_string()),
-        ServiceError::Unreachable(_) => problem(Reason::StorageUnreachable, error.to_string()),
+        ServiceError::NotSent(_) | ServiceError::Unreachable(_) => {
+            problem(Reason::StorageUnreachable, error.to_string())
+        }
     }
 }

@@ -73,7 +73,7 @@ pub(super) async fn follow(
     let cluster = &lineage::with_status(&observed.object, Some(&before));
     let (status, step) = match pass.advance(cluster, before.clone(), plan).await {
         Ok((status, step)) => (LineageStatus { problem: None, ..status }, step),
-        Err(error) => (lineage::failed(cluster, before, error.to_string()), None),
+        Err(error) => lineage::failed(cluster, before, &error),
     };
     Finding::Next(Box::new(status), step)
 }

@@ -139,7 +139,9 @@ impl Replicator<'_> {
                 available: cluster_state(self.cluster) == ClusterState::Available,
                 reason: match error {
                     ServiceError::Refused { .. } => Reason::Refused,
-                    ServiceError::Unreachable(_) => Reason::StorageUnreachable,
+                    ServiceError::NotSent(_) | ServiceError::Unreachable(_) => {
+                        Reason::StorageUnreachable
+                    }
                 },
                 message: error.to_string(),
             }),

@@ -16,12 +16,12 @@ use http::{Method, Request, StatusCode};
 use parking_lot::Mutex;
 use stator_admin_api::ADMIN_SERVICE_NAME;
 use stator_client::{
-    signed::{self, ErrorBody},
+    signed::{self, ErrorBody, SendError},
     with_causes,
 };
 use stator_kit::{
     clock::SharedClock,
-    http::{ClientOptions, HttpClient},
+    http::{ClientError, ClientOptions, HttpClient},
     sigv4::{AccessKey, Signer},
     task::TaskOwner,
     tls::ReloadingClientConfig,
@@ -272,7 +272,13 @@ impl SignedClient {
         let http = self.http.as_ref().map_err(|error| unreachable(error.clone()))?;
         let answer = signed::send(http, request, body, Some(&self.signer), self.clock.now(), lasts)
             .await
-            .map_err(|error| unreachable(with_causes(&error)))?;
+            .map_err(|error| {
+                let message = format!("{}: {}", self.endpoint, with_causes(&error));
+                match error {
+                    SendError::Transport(ClientError::NotSent(_)) => ServiceError::NotSent(message),
+                    _ => ServiceError::Unreachable(message),
+                }
+            })?;
         let (parts, body) = answer.into_parts();
         Ok((parts.status, body))
     }

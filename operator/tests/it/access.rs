@@ -25,13 +25,18 @@ pub(crate) const USER: &str = "user/stator-operator/accesskey_ci";
 pub(crate) async fn world() -> World {
     let world = World::new();
     world.bring_up().await;
-    world.api.put(GROUP, json!({"metadata": {}, "resources": [{"name": "roles"}, {"name": "policies"}, {"name": "accesskeys"}]}));
-    world.api.put(DISCOVERY, json!({"metadata": {}, "issuer": "https://issuer"}));
-    world.api.put(JWKS, json!({"metadata": {}, "keys": ["first"]}));
+    world.serve_discovery();
     world
 }
 
 impl World {
+    /// Lets the API server list the kinds for access, and the keys of its issuer.
+    pub(crate) fn serve_discovery(&self) {
+        self.api.put(GROUP, json!({"metadata": {}, "resources": [{"name": "roles"}, {"name": "policies"}, {"name": "accesskeys"}]}));
+        self.api.put(DISCOVERY, json!({"metadata": {}, "issuer": "https://issuer"}));
+        self.api.put(JWKS, json!({"metadata": {}, "keys": ["first"]}));
+    }
+
     pub(crate) async fn access_pass(&self) {
         self.a_moment_passes();
         self.database.iam.0.lock().now = self.clock.now().try_into().unwrap();

@@ -20,6 +20,8 @@ pub(crate) struct State {
     pub(crate) previews: BTreeMap<String, Preview>,
     pub(crate) progress: Progress,
     pub(crate) is_away: bool,
+    /// Requests about the store do not reach the node.
+    pub(crate) is_node_away: bool,
 }
 
 impl State {
@@ -37,6 +39,9 @@ impl State {
 impl FakeStore {
     fn answer<T>(&self, request: impl FnOnce(&mut State) -> T) -> Result<T, ServiceError> {
         let mut state = self.0.lock();
+        if state.is_node_away {
+            return Err(ServiceError::NotSent("no such name".to_owned()));
+        }
         if state.is_away {
             return Err(ServiceError::Unreachable("the store is away".to_owned()));
         }

@@ -10,6 +10,7 @@ use stator_operator::{
 };
 
 use crate::{
+    access,
     fake_store::FakeStore,
     world::{STORAGE, TABLE, World},
 };
@@ -154,6 +155,37 @@ async fn a_successor_counts_only_once_its_own_folder_has_every_table() {
     writes(&store, "two");
     store.0.lock().progress.unsaved.clear();
     started(&store, "three", latest()).await.check_restored("one");
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_be_reached_is_no_reason_to_accept_a_loss() {
+    let store = FakeStore::default();
+    served(&store, "one", latest()).await;
+    store.0.lock().is_node_away = true;
+    let world = started(&store, "two", latest()).await;
+    world.check_waits_empty("Restoring", "a storage node cannot be reached");
+    assert!(!world.ready(STORAGE).1.contains(ACCEPT));
+    store.0.lock().is_node_away = false;
+    world.passes(6).await;
+    world.check_restored("one");
+}
+
+#[tokio::test]
+async fn a_restored_role_without_an_object_is_revoked_while_tables_still_load() {
+    let lost = access::world().await;
+    lost.declare("roles/web", "Role", json!({"stator": {"serviceAccounts": ["web"]}})).await;
+    let key = "role/stator-operator/web";
+    let role = lost.entity(key).unwrap();
+
+    let store = FakeStore::default();
+    served(&store, "one", latest()).await;
+    store.0.lock().progress.loading = vec!["orders".to_owned()];
+    let world = started(&store, "two", latest()).await;
+    world.serve_discovery();
+    world.database.iam.0.lock().entities.insert(key.to_owned(), role);
+    world.access_pass().await;
+    world.check_waits("Restoring", "being restored: orders");
+    assert!(world.entity(key).is_none());
 }
 
 #[tokio::test]
