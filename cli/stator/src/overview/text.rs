@@ -2,8 +2,8 @@
 
 use stator_admin_api::text::span;
 use stator_admin_api::{
-    BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding, GroupStatus,
-    MoveStatus, NodeState, NodeStatus, Severity, SpaceUse, VoterStatus,
+    Action, BackupStoreStatus, ClusterStatus, EncryptionState, EncryptionStatus, Finding,
+    GroupStatus, MoveStatus, NodeState, NodeStatus, Severity, SpaceUse, VoterStatus,
 };
 
 use super::{Cache, CachedTable, Details, Objects, Seen, groups_led_by, is_healthy};
@@ -52,9 +52,17 @@ pub(super) fn of(seen: &Seen, findings: &[Finding], details: Details) -> String 
         parts.push(findings.iter().map(finding).collect());
     }
     if is_healthy(findings) {
-        parts.push("Nothing is wrong.\n".to_owned());
+        parts.push(verdict(findings).to_owned());
     }
     parts.join("\n")
+}
+
+/// Returns the last line for a cluster whose `findings` are only notes.
+fn verdict(findings: &[Finding]) -> &'static str {
+    match findings.iter().any(|finding| matches!(finding.action, Action::ReduceLoad { .. })) {
+        true => "Nothing fails, but the load makes requests slow.\n",
+        false => "Nothing is wrong.\n",
+    }
 }
 
 /// Returns a row for each use of a node's disk. Only the first one names the node.

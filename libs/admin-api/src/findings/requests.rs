@@ -24,7 +24,25 @@ pub(super) fn of_requests(cluster: &ClusterStatus) -> Vec<Finding> {
             by_table.entry(&requests.table).or_default().push((node.name.as_str(), requests));
         }
     }
-    by_table.iter().filter_map(|(table, reports)| of_table(table, reports)).collect()
+    let findings = by_table.iter().filter_map(|(table, reports)| of_table(table, reports));
+    let mut findings = Vec::from_iter(findings);
+    name_causes(&mut findings);
+    findings
+}
+
+/// Points the findings that know no cause of their own to the tables that send too much. Those tables share their disks and processors.
+fn name_causes(findings: &mut [Finding]) {
+    let causes = findings.iter().filter_map(|finding| match &finding.action {
+        Action::ReduceLoad { table } => Some(table.as_str()),
+        _ => None,
+    });
+    let causes = Vec::from_iter(causes).join(", ");
+    if causes.is_empty() {
+        return;
+    }
+    for finding in findings.iter_mut().filter(|finding| finding.action == Action::Other) {
+        finding.remedy = format!("first reduce the load on {causes}; then {}", finding.remedy);
+    }
 }
 
 fn of_table(table: &str, reports: &[(&str, &TroubledRequests)]) -> Option<Finding> {
@@ -99,7 +117,7 @@ fn advice(stage: Stage, table: &str, node: &str) -> (&'static str, String, Actio
         ),
         Stage::Log => (
             "behind the table's other writes, in the queue of the log",
-            "write fewer bytes at once, or give the nodes faster disks or more processors. Other tables pass this queue",
+            "write fewer bytes at once, or give the nodes faster disks or more processors. Other tables do not wait behind these writes",
             reduce,
         ),
         Stage::StreamReaders => (
@@ -147,6 +165,26 @@ mod tests {
         assert_eq!((found.len(), &*found[0].what), (1, what));
         assert_eq!(found[0].severity, Severity::Warning);
         assert_eq!(found[0].action, Action::ReduceLoad { table: "orders".to_owned() });
+    }
+
+    #[test]
+    fn a_table_that_only_suffers_names_the_table_that_sends_too_much() {
+        let remedy_of_quiet = |stage_of_loud| {
+            let slow = |(table, slowest_stage): (&str, _)| TroubledRequests {
+                table: table.to_owned(),
+                slow: 3,
+                slowest_stage,
+                ..TroubledRequests::default()
+            };
+            let troubled_requests =
+                [("loud", stage_of_loud), ("quiet", Stage::OtherNode)].map(slow).into();
+            let nodes = vec![NodeStatus { troubled_requests, ..NodeStatus::default() }];
+            of_requests(&ClusterStatus { nodes, ..ClusterStatus::default() }).remove(1).remedy
+        };
+        assert!(
+            remedy_of_quiet(Stage::Log).starts_with("first reduce the load on loud; then check")
+        );
+        assert!(remedy_of_quiet(Stage::OtherNode).starts_with("check the network"));
     }
 
     #[test]

@@ -39,6 +39,8 @@ const LIMITS: Limits = Limits { requests_max: usize::MAX, running_max: None };
 /// A read or write of items is slow after this time and [`SLOW_ROUND_TRIPS`].
 const SLOW: Duration = Duration::from_millis(500);
 const SLOW_ROUND_TRIPS: u32 = 4;
+/// DynamoDB throttles beyond so many readers of a shard.
+const SHARD_READERS: usize = 2;
 
 /// Requests of similar cost. Each kind of each table is a lane, so writes that overload a table do not throttle its reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -120,6 +122,8 @@ struct Watch<'a> {
     stage_began: Instant,
     times: StageTimes,
     has_hot_key: bool,
+    /// The requests of its lane that were running on this node when it started.
+    rivals: usize,
     end: Result<Outcome, Refusal>,
 }
 
@@ -281,6 +285,8 @@ impl Admitted<'_> {
     ) -> Result<T, ApiError> {
         let watch = &mut self.watch;
         let pacer = watch.node.pacer(watch.table.storage_id(), watch.kind);
+        // The map of pacers and this request hold the other two references.
+        watch.rivals = Arc::strong_count(&pacer).saturating_sub(2);
         watch.enter(Stage::Processor, Duration::ZERO);
         let work = pin!(reading_for(watch.table.storage_id(), work));
         let result = tracked(pacer.run(work, |busy| watch.enter(current_stage(), busy))).await;
@@ -303,6 +309,7 @@ impl<'a> Watch<'a> {
             stage_began: arrived,
             times: StageTimes::default(),
             has_hot_key: false,
+            rivals: 0,
             end: Ok(Outcome::Abandoned),
         }
     }
@@ -312,7 +319,7 @@ impl<'a> Watch<'a> {
         let now = Instant::now();
         let is_stream = self.kind == Kind::Stream;
         let stage = match self.stage {
-            Stage::Admission | Stage::Processor if is_stream => Stage::StreamReaders,
+            stage if is_stream => stream_stage(stage, self.rivals, self.table.row.partitions.len()),
             Stage::Admission | Stage::Replica if self.has_hot_key => Stage::HotItem,
             // The leader delays the write, and does not tell the router why.
             Stage::Replica | Stage::OtherNode
@@ -366,6 +373,19 @@ impl Drop for Watch<'_> {
     }
 }
 
+/// Returns the stage in which a reader of a stream counts its time, beside `rivals` other readers of the stream's `shards`.
+///
+/// The leader that reads the page does not say why it is slow. With too many readers, the page has waited behind theirs.
+fn stream_stage(stage: Stage, rivals: usize, shards: usize) -> Stage {
+    match stage {
+        Stage::Admission | Stage::Processor => Stage::StreamReaders,
+        Stage::OtherNode | Stage::Replica if rivals >= SHARD_READERS * shards => {
+            Stage::StreamReaders
+        }
+        stage => stage,
+    }
+}
+
 /// Lets the reads of `work` take the turns of `table` at the disk.
 fn reading_for<F: Future>(
     table: StorageId,
@@ -391,4 +411,16 @@ fn throttled(table: &Table, usage: Usage, refusal: Refusal) -> ApiError {
     let mut error = ApiError::new(ErrorCode::ThrottlingException, message);
     error.throttling_reasons.push(reason);
     error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_leader_is_blamed_on_the_readers_only_if_the_stream_has_too_many() {
+        assert_eq!(stream_stage(Stage::OtherNode, 7, 4), Stage::OtherNode);
+        assert_eq!(stream_stage(Stage::OtherNode, 8, 4), Stage::StreamReaders);
+        assert_eq!(stream_stage(Stage::Election, 200, 4), Stage::Election);
+    }
 }

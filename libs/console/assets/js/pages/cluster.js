@@ -38,13 +38,14 @@ export function followCluster({ health, signal }, render) {
 
 export function healthNotices(status) {
   const found = findings(status);
+  const isSlow = status.findings?.some(({ action }) => action?.kind === "reduceLoad");
   return h(
     "section.stack.tight",
     { "aria-label": "Health" },
     found.every(({ level }) => level === "info") &&
       notice(
         "good",
-        h("strong", "Nothing is wrong. "),
+        h("strong", isSlow ? "Nothing fails, but the load makes requests slow. " : "Nothing is wrong. "),
         "Every node is ready, and every group has a leader and all its replicas.",
       ),
     found.map(({ level, what, advice }) => notice(level, h("strong", what), h("div", advice))),
