@@ -112,7 +112,7 @@ class Amazon:
     def read_stream(self, operation: str, request: Json) -> Json:
         arn = request.get("StreamArn") or request["ShardIterator"].split("|")[0]
         stream = self.streams.get(arn)
-        # Only a reader at the tip can miss the node's new records. Otherwise a slow node would delay each page of a backlog.
+        # Only a reader at the tip can miss the node's new records. So a slow node need not delay a backlog.
         if not (stream and operation == "GetRecords" and stream.has_backlog(request["ShardIterator"])):
             stream = self.stream(arn)
         with self.lock:

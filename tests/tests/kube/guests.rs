@@ -8,7 +8,7 @@ use stator_tests::client::{Answer, Client};
 
 use super::clients;
 use super::installation::turn;
-use super::kubectl::{get, is_settled, kubectl, run, try_run, wait_for};
+use super::kubectl::{get, kubectl, run, try_run, wait_for};
 use super::lifecycle::LIMIT;
 use super::namespace::{Namespace, key};
 
@@ -123,16 +123,18 @@ impl Grants<'_> {
         self.host.run(&["patch", "table/orders", "--type=merge", "--patch", &patch]);
     }
 
-    /// Revokes five grants. Returns the median time from the edit until IAM lacks the grant's policy.
-    async fn revoke_five(&mut self) -> Duration {
+    /// Revokes five grants, and calls `before` with the number of each. Returns the median time from the edit until IAM lacks the
+    /// grant's policy.
+    async fn revoke_five(&mut self, before: impl Fn(usize)) -> Duration {
         let (root, mut times) = (self.host.root("dynamodb", 8000), Vec::new());
-        for _ in 0..5 {
+        for number in 0..5 {
             self.left -= 1;
             let role = format!("serviceaccount_app-{}", self.left);
             let list = [("Action", "ListRolePolicies"), ("RoleName", &role)];
             let is_granted =
                 async || root.iam(&list).await.unwrap().contains("<member>read</member>");
             assert!(is_granted().await);
+            before(number);
             let start = Instant::now();
             self.write();
             while is_granted().await {
@@ -154,20 +156,17 @@ async fn a_revocation_waits_for_none_of_a_guests_five_hundred_roles() {
     let mut granted = Grants { host: &host, left: 16 };
     granted.write();
     host.settled("table/orders");
-    let alone = granted.revoke_five().await;
+    let alone = granted.revoke_five(drop).await;
 
     let tables = [0, 1, 2, 3, 4].map(|number| format!("table/many-{number}"));
-    for number in 0..tables.len() {
-        guest.apply(&guest_table(
-            &format!("many-{number}"),
-            &grants(number * 100..(number + 1) * 100),
-        ));
-    }
-    let meanwhile = granted.revoke_five().await;
-    let is_done = tables.iter().all(|table| is_settled(&[table, "--namespace", GUEST]));
-    assert!(!is_done, "the guest's roles were created too soon for this measurement");
+    // Each revocation follows a hundred new roles at once, so it meets them however fast the operator is.
+    let add_roles = |number: usize| {
+        let grants = grants(number * 100..(number + 1) * 100);
+        guest.apply(&guest_table(&format!("many-{number}"), &grants));
+    };
+    let meanwhile = granted.revoke_five(add_roles).await;
     tables.iter().for_each(|table| guest.settled(table));
-    let afterwards = granted.revoke_five().await;
+    let afterwards = granted.revoke_five(drop).await;
     eprintln!(
         "a revocation: {alone:?} alone, {meanwhile:?} while 500 roles are created, {afterwards:?} beside them"
     );
