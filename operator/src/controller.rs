@@ -69,7 +69,7 @@ use crate::{
     plan::{self, Health},
 };
 
-use self::{lanes::Lanes, report::Reported};
+use self::{lanes::Scheduler, report::Reported};
 
 pub use context::Context;
 pub use scope::Scope;
@@ -338,7 +338,7 @@ fn run<K, F>(
         format!("{kind}/{}/{}", namespace.unwrap_or_default(), name.unwrap_or_default())
     };
     let (lanes, reconcile, token) =
-        (Arc::new(Lanes::new(lanes::PER_LANE)), Arc::new(reconcile), tasks.token());
+        (Arc::new(Scheduler::new()), Arc::new(reconcile), tasks.token());
     let stream = controller.graceful_shutdown_on(tasks.token().cancelled_owned()).run(
         move |object, context| {
             let metrics = context.metrics.clone();

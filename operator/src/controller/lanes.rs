@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use kube::{Resource as _, core::DeserializeGuard};
@@ -19,6 +20,8 @@ use crate::crd::condition::{DEGRADED, find};
 pub(super) const PER_LANE: usize = 8;
 /// Those of all lanes. The bound keeps an operator that starts with thousands of objects from flooding the API server.
 const TOTAL: usize = 4 * PER_LANE;
+/// Between the starts of two retries in one lane. Ten a second are also the default of controller-runtime.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The queues of one kind. Each object waits at most once, so their number bounds the queues.
 pub(super) struct Lanes {
@@ -33,15 +36,44 @@ pub(super) struct Slot {
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-/// Returns the name of an object's lane. Objects that keep failing have their own, so that a new or edited one does not wait behind them.
-pub(super) fn lane_of<K: Reported>(object: &DeserializeGuard<K>) -> String {
+/// The lane of an object. Objects that keep failing have their own, so that a new or edited one does not wait behind them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Lane {
+    name: String,
+    is_failing: bool,
+}
+
+/// Admits the reconciles of one kind. Retries have a rate limit, because they would otherwise take all processor time of the
+/// operator and the API server from the other objects.
+pub(super) struct Scheduler {
+    lanes: Lanes,
+    retries: Lanes,
+}
+
+impl Scheduler {
+    pub(super) fn new() -> Self {
+        Self { lanes: Lanes::new(PER_LANE), retries: Lanes::new(1) }
+    }
+
+    /// Waits until a reconcile in `lane` may start.
+    pub(super) async fn enter(&self, lane: Lane) -> Slot {
+        if lane.is_failing {
+            let _permit = self.retries.enter(lane.name.clone()).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        self.lanes.enter(lane.name).await
+    }
+}
+
+/// Returns the lane in which the reconciles of `object` wait.
+pub(super) fn lane_of<K: Reported>(object: &DeserializeGuard<K>) -> Lane {
     let (meta, readable) = (object.meta(), object.0.as_ref().ok());
     let namespace = meta.namespace.as_deref().unwrap_or_default();
     let cluster = readable.and_then(K::storage_cluster).unwrap_or_default();
     let degraded = readable.and_then(|it| find(known_conditions(it), DEGRADED));
     let is_failing =
         degraded.is_some_and(|it| it.is_true() && it.observed_generation == meta.generation);
-    format!("{namespace}/{cluster}/{is_failing}")
+    Lane { name: format!("{namespace}/{cluster}/{is_failing}"), is_failing }
 }
 
 impl Lanes {
@@ -71,8 +103,6 @@ impl Lanes {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::future::join_all;
     use serde_json::{Value, json};
 
@@ -95,6 +125,17 @@ mod tests {
         let new = lane(Value::Null);
         assert_ne!(degraded("True", 2), new);
         assert_eq!([degraded("False", 2), degraded("True", 1)], [new.clone(), new]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_start_ten_times_a_second_and_other_reconciles_at_once() {
+        let (scheduler, began) = (Scheduler::new(), tokio::time::Instant::now());
+        let start = async |is_failing: bool| {
+            drop(scheduler.enter(Lane { name: is_failing.to_string(), is_failing }).await);
+            began.elapsed()
+        };
+        let starts = join_all([true; 20].into_iter().chain([false]).map(&start)).await;
+        assert_eq!(starts[19..], [Duration::from_secs(2), Duration::ZERO]);
     }
 
     #[tokio::test(start_paused = true)]
