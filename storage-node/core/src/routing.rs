@@ -98,6 +98,12 @@ pub trait Routed: Sync {
         self.any_replica()
     }
 
+    /// Returns how long a healthy leader may wait for locks before it answers. The router adds that to the time of an attempt,
+    /// because a refusal is not final once an attempt has timed out.
+    fn waits_max(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The tables whose data keys the replica needs to answer.
     fn tables(&self) -> Vec<StorageId> {
         Vec::new()
@@ -144,7 +150,7 @@ impl Cluster {
         let mut hint = None;
         let mut backoff = Backoff::new(BACK_OFF_FIRST, BACK_OFF_MAX);
         let mut tried = 0_usize;
-        let mut attempt_time = ATTEMPT_FIRST;
+        let mut attempt_time = ATTEMPT_FIRST + routed.waits_max();
         let call = self.reach.stamps.next_call();
         loop {
             let target = self.target(routed, hint.take(), tried);

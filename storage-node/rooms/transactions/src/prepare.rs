@@ -24,7 +24,7 @@ use super::Transactions;
 use super::gather::ByGroup;
 
 /// How long an attempt may spend on contended groups. That leaves the other groups 1.5 s of the time for all locks.
-const WAITS_MAX: Duration = Duration::from_secs(2);
+pub(super) const WAITS_MAX: Duration = Duration::from_secs(2);
 /// An attempt that has spent longer on contended groups is not repeated. The waits of both would reach the request's deadline.
 const REPEATED_WITHIN: Duration = Duration::from_millis(500);
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_catalog::Table;
@@ -206,6 +207,10 @@ impl Routed for RoutedRun<'_> {
 
     fn group(&self) -> GroupId {
         self.message.coordinator
+    }
+
+    fn waits_max(&self) -> Duration {
+        super::prepare::WAITS_MAX
     }
 
     fn tables(&self) -> Vec<StorageId> {

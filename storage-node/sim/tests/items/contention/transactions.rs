@@ -158,6 +158,34 @@ fn a_lock_that_stays_cancels_its_waiters_and_an_older_coordinator_waits_for_none
     });
 }
 
+/// The router once gave a transaction less time than it may wait for locks. Its conflict was then not final, and became a 500.
+#[test]
+fn a_transaction_that_waits_in_two_groups_ends_in_a_conflict() {
+    simulate(async {
+        let counters = Counters::begin(FormatLevel::NEWEST, 3).await;
+        let pairs = counters.keys_in(GROUPS[0]).zip(counters.keys_in(GROUPS[1]));
+        let mut longest = Duration::ZERO;
+        // In some rounds, recovery frees the first lock shortly before the transaction would give it up.
+        for (round, (first, second)) in (0..12_u32).zip(pairs) {
+            let record = u128::from(round) * 2;
+            counters.prepare(GROUPS[0], &first, record + 1).await;
+            sleep(Duration::from_millis(200) * round).await;
+            let lock_second = async {
+                sleep(Duration::from_millis(500)).await;
+                counters.prepare(GROUPS[1], &second, record + 2).await
+            };
+            let began = Instant::now();
+            let (answer, _) = join(counters.transact(&[&first, &second], None), lock_second).await;
+            if let Err(error) = answer {
+                assert_eq!(error.code, ErrorCode::TransactionCanceledException, "{error:?}");
+                longest = longest.max(began.elapsed());
+            }
+        }
+        assert!(longest > Duration::from_millis(1_600), "no conflict came late: {longest:?}");
+        counters.nodes.stop().await;
+    });
+}
+
 /// Runs `others` while eight clients order from the item `hot` in transactions over two groups.
 async fn beside_a_queue<T>(counters: &Counters, hot: &str, others: impl Future<Output = T>) -> T {
     let client = async |order: String| {
