@@ -28,8 +28,10 @@ const SETUP: Plan = &[&[&[Setup]]];
 
 const DEFAULT: Plan = &[&[&[Rust], &[Clusters, Clients], &[Conformance]]];
 /// `Kind` and `RustExtended` share a lane: each keeps two cores busy at times, and together they make requests time out.
+/// `ConformanceCluster` comes before them for the same reason. Its clients do not retry, and a starting kind cluster can keep its
+/// nodes from the processors for seconds.
 const EXTENDED: Plan =
-    &[&[&[Kind, RustExtended], &[Tools], &[Lint, ConformanceCluster, DaxClients]]];
+    &[&[&[ConformanceCluster], &[Lint]], &[&[Kind, RustExtended], &[Tools], &[DaxClients]]];
 /// `Engine` needs the disk, and the other phases of its lane need both cores, so they run beside a phase that only waits.
 /// A low priority does not yield to pods, because they have control groups of their own.
 ///
