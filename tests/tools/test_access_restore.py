@@ -3,7 +3,6 @@
 import os
 import pathlib
 import shutil
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -13,6 +12,14 @@ from test_encrypted_backups import back_up, check, decrypt, restored, save_keys
 from test_encryption import Json, started
 
 pytestmark = pytest.mark.extended
+
+
+def has_saved(store: pathlib.Path, user: Caller) -> bool:
+    """Whether a complete file of identities has `user`. An upload in progress has another name."""
+    try:
+        return any(user.name.encode() in file.read_bytes() for file in store.glob("*/identities/*.json"))
+    except FileNotFoundError:
+        return False
 
 
 @pytest.mark.parametrize("is_encrypted", [True, False])
@@ -87,7 +94,7 @@ def test_no_restored_identity_can_take_the_name_of_a_table_that_is_still_to_come
             admin.new_table(TableName=name)
             back_up(lost, name)
         user = admin.new_user()
-        until(lambda: subprocess.run(["grep", "-rq", user.name, store]).returncode == 0)
+        until(lambda: has_saved(store, user))
     with started(tmp_path / "new", has_key=False) as new, ThreadPoolExecutor(1) as pool:
         iam = admin.at(new.url("api")).client("iam")
         assert not iam.list_users()["Users"] and not new.db.list_tables()["TableNames"]
@@ -129,9 +136,7 @@ def test_a_restore_has_the_newest_tags_and_the_rights_of_the_stream(tmp_path: pa
         deny = policy(allow("dynamodb:DescribeStream", old, Effect="Deny", Principal="*"))
         admin.must("PutResourcePolicy", ResourceArn=old, Policy=deny)
         last = admin.new_user()
-        until(
-            lambda: last.name in subprocess.run(["grep", "-rh", last.name, store], capture_output=True).stdout.decode()
-        )
+        until(lambda: has_saved(store, last))
     with started(tmp_path / "new", has_key=False) as new:
         new.admin("/v1/restore-cluster", {"location": store.as_uri()})
         assert restored(new, "orders") == {}
