@@ -20,7 +20,7 @@ use crate::crd::condition::{DEGRADED, find};
 pub(super) const PER_LANE: usize = 8;
 /// Those of all lanes. The bound keeps an operator that starts with thousands of objects from flooding the API server.
 const TOTAL: usize = 4 * PER_LANE;
-/// Between the starts of two retries in one lane. Ten a second are also the default of controller-runtime.
+/// The minimum time between the starts of two retries in one lane.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The queues of one kind. Each object waits at most once, so their number bounds the queues.
@@ -36,7 +36,8 @@ pub(super) struct Slot {
     _permits: [OwnedSemaphorePermit; 2],
 }
 
-/// The lane of an object. Objects that keep failing have their own, so that a new or edited one does not wait behind them.
+/// The queue in which an object's reconciles wait. Degraded objects share a separate lane, so that a new object does not wait
+/// behind them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lane {
     name: String,

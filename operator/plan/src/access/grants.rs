@@ -115,7 +115,8 @@ pub fn layout(
         |policy: &Entity| live_role.attached.contains(&policy.arn(&cluster.account_id));
     let full_arn = format!("arn:aws:dynamodb:{}:{}:table/", cluster.region, cluster.account_id);
     let mut parts = vec![Part::new(None, full_arn)];
-    // Each new grant needs at most one new policy. Most roles have none, and every revocation waits for the layouts of all roles.
+    // A role without overflow policies needs at most one for each grant. Listing all possible ones would delay every revocation,
+    // because each waits for the layouts of all roles.
     let policies = match live_role.attached.is_empty() {
         true => wanted.len().min(OVERFLOW_POLICIES_MAX),
         false => OVERFLOW_POLICIES_MAX,

@@ -28,8 +28,8 @@ const SETUP: Plan = &[&[&[Setup]]];
 
 const DEFAULT: Plan = &[&[&[Rust], &[Clusters, Clients], &[Conformance]]];
 /// `Kind` and `RustExtended` share a lane: each keeps two cores busy at times, and together they make requests time out.
-/// `ConformanceCluster` comes before them for the same reason. Its clients do not retry, and a starting kind cluster can keep its
-/// nodes from the processors for seconds.
+/// `ConformanceCluster` comes before them for the same reason. Its clients do not retry, and a starting kind cluster can starve
+/// its storage nodes of processor time for seconds.
 const EXTENDED: Plan =
     &[&[&[ConformanceCluster], &[Lint]], &[&[Kind, RustExtended], &[Tools], &[DaxClients]]];
 /// `Engine` needs the disk, and the other phases of its lane need both cores, so they run beside a phase that only waits.

@@ -158,7 +158,8 @@ fn a_lock_that_stays_cancels_its_waiters_and_an_older_coordinator_waits_for_none
     });
 }
 
-/// The router once gave a transaction less time than it may wait for locks. Its conflict was then not final, and became a 500.
+/// Two waits for locks take longer than the usual timeout of an attempt. Without `Routed::waits_max`, the router times out, and
+/// the client gets a 500 in place of the conflict.
 #[test]
 fn a_transaction_that_waits_in_two_groups_ends_in_a_conflict() {
     simulate(async {
