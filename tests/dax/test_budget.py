@@ -1,4 +1,4 @@
-"""What a native hit may cost the cache, in allocations. `cargo xtask bench etcd` prints this count."""
+"""What a native hit may cost the cache, in allocations."""
 
 import pathlib
 import time

@@ -1,7 +1,4 @@
 //! Measures Stator and what it is compared with in one run, and writes a Markdown page. `cargo xtask bench` starts it.
-//!
-//! The rows of the page are measured one after another, and the whole list several times: so a slow minute of the machine
-//! hits all rows alike. A figure is the median of these rounds, with the smallest and the largest beside it.
 
 #![expect(clippy::indexing_slicing, reason = "JSON: an absent member reads as null")]
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
@@ -26,6 +23,8 @@ mod contention;
 mod counts;
 #[path = "bench/isolation.rs"]
 mod isolation;
+#[path = "bench/large_table.rs"]
+mod large_table;
 #[path = "bench/load_curve.rs"]
 mod load_curve;
 #[path = "bench/machine.rs"]
@@ -36,6 +35,8 @@ mod network;
 mod overload;
 #[path = "bench/page.rs"]
 mod page;
+#[path = "bench/page_cache.rs"]
+mod page_cache;
 #[path = "bench/pool.rs"]
 mod pool;
 #[path = "bench/postgres.rs"]
@@ -46,8 +47,10 @@ mod probe;
 mod processors;
 #[path = "bench/reads.rs"]
 mod reads;
-#[path = "bench/scale.rs"]
-mod scale;
+#[path = "bench/rows.rs"]
+mod rows;
+#[path = "bench/sdks.rs"]
+mod sdks;
 #[path = "bench/servers.rs"]
 mod servers;
 #[path = "bench/sides.rs"]
@@ -59,7 +62,6 @@ mod undo;
 #[path = "bench/workloads.rs"]
 mod workloads;
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -68,11 +70,10 @@ use bytes::Bytes;
 use clap::Parser as _;
 use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
-use stator_tests::load::{Load, Measured, Parser, dax, http, resp};
-use stator_tests::node_processes::root_key;
+use stator_tests::load::http;
 use tokio::runtime::Runtime;
 
-use servers::{Endpoint, REDIS, Servers};
+use servers::Endpoint;
 
 /// With the allocator of libc, the clients of the workloads spend a third of their time allocating.
 #[global_allocator]
@@ -88,8 +89,6 @@ const KEYS_EACH: usize = 32;
 const REQUESTS: usize = CONNECTIONS_MAX * REQUESTS_EACH;
 /// No multiple of `KEYS_EACH`: when a connection begins with its requests again, each item still gets another value.
 const REQUESTS_EACH: usize = 250;
-/// Items of one partition in the Query rows.
-const QUERY_ITEMS: usize = 10;
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
@@ -97,15 +96,18 @@ pub(crate) struct Options {
     #[arg(long)]
     bin_dir: PathBuf,
     /// How many seconds each row is measured in each round.
-    #[arg(long, default_value = "3")]
+    #[arg(long, default_value = "5")]
     #[arg(default_value_if("overload", ArgPredicate::IsPresent, "20"), value_parser = seconds)]
     seconds: Duration,
     /// How often every row is measured.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Instead of all rows, compares GetItem on a table with this many items and on one with ten thousand.
-    #[arg(long)]
-    scale: Option<u64>,
+    /// Instead of all rows, measures the latency that the SDK for this language sees.
+    #[arg(long, value_name = "LANGUAGE", requires = "sdk_program")]
+    sdk: Option<String>,
+    /// The program that uses the SDK, and its arguments.
+    #[arg(last = true, requires = "sdk")]
+    sdk_program: Vec<String>,
     /// Instead of all rows, measures the processor time and memory of the cache beside Redis.
     #[arg(long)]
     redis: bool,
@@ -115,7 +117,7 @@ pub(crate) struct Options {
     /// Instead of all rows, measures polls behind deleted items, and reads from a slow disk.
     #[arg(long)]
     reads: bool,
-    /// Instead of all rows, measures each application workload on three nodes.
+    /// Instead of all rows, runs each application workload on three nodes. `cargo xtask pgo` trains the node with this.
     #[arg(long)]
     workloads: bool,
     /// Instead of all rows, offers each application workload twice its capacity for `--seconds`, 20 by default, from this many
@@ -133,13 +135,13 @@ pub(crate) struct Options {
     contention: bool,
     /// Instead of all rows, backs up, restores, exports and imports a table with this many items, and measures its clients during
     /// backups.
-    #[arg(long, conflicts_with = "scale")]
+    #[arg(long)]
     backup: Option<u64>,
     /// Instead of all rows, compares `stator history` and `stator undo` with a restore of a table with this many items.
     #[arg(long)]
     undo: Option<u64>,
-    /// Instead of all rows, compares Stator with this etcd program and with Redis.
-    #[arg(long, conflicts_with_all = ["scale", "backup", "out"])]
+    /// Instead of all rows, compares Stator with this etcd program.
+    #[arg(long, conflicts_with_all = ["backup", "out"])]
     etcd: Option<PathBuf>,
     /// With `--etcd`, compares the latency at a fixed rate of new items instead, for `--seconds` on each side.
     #[arg(long, requires = "etcd", conflicts_with_all = ["only", "baseline_dir"])]
@@ -150,7 +152,7 @@ pub(crate) struct Options {
     /// Instead of all rows, compares three nodes with the PostgreSQL, 15 or later, whose programs are in this folder. If root runs
     /// the benchmark, the user `nobody` must be able to run them.
     #[arg(long, value_name = "BINDIR")]
-    #[arg(conflicts_with_all = ["scale", "backup", "out", "etcd"])]
+    #[arg(conflicts_with_all = ["backup", "out", "etcd"])]
     postgres: Option<PathBuf>,
     /// With `--postgres`, `--redis` or `--load`, also draws the figures into this SVG file.
     #[arg(long, value_name = "FILE")]
@@ -159,7 +161,7 @@ pub(crate) struct Options {
     #[arg(long)]
     only: Vec<String>,
     /// Replaces the figures at the head of this page, besides printing them.
-    #[arg(long, conflicts_with_all = ["scale", "backup", "only"])]
+    #[arg(long, conflicts_with_all = ["backup", "only"])]
     out: Option<PathBuf>,
 }
 
@@ -173,54 +175,6 @@ fn seconds(text: &str) -> Result<Duration> {
     let duration = Duration::try_from_secs_f64(text.parse()?)?;
     anyhow::ensure!(!duration.is_zero(), "must be more than 0");
     Ok(duration)
-}
-
-/// One row of the page.
-pub(crate) struct Row {
-    /// The operation, a comma, and the label of the deployment.
-    name: String,
-    connections: usize,
-    address: SocketAddr,
-    parser: Parser,
-    /// What each connection sends first. It has no answer.
-    opening: fn() -> Bytes,
-    /// Makes the requests anew for each round, since a signature is good for 15 minutes only.
-    requests: Box<dyn Fn() -> Result<Vec<Bytes>>>,
-    /// URL of the metrics page that counts the server's fsyncs.
-    fsyncs: Option<String>,
-    rounds: Vec<Measured>,
-    fsync_counts: Vec<u64>,
-}
-
-impl Row {
-    /// Successes per second of each round, the smallest first.
-    fn rates(&self) -> Vec<f64> {
-        let mut rates: Vec<_> = self.rounds.iter().map(|round| round.rate).collect();
-        rates.sort_by(f64::total_cmp);
-        rates
-    }
-
-    fn rate(&self) -> f64 {
-        median(self.rounds.iter().map(|round| round.rate))
-    }
-
-    /// The median of the rounds for a quantile of the latency, in microseconds.
-    fn latency_us(&self, quantile: f64) -> u64 {
-        let mut values: Vec<_> =
-            self.rounds.iter().map(|round| round.latency.value_at_quantile(quantile)).collect();
-        values.sort_unstable();
-        values.get(values.len() / 2).copied().unwrap_or(0) / 1000
-    }
-
-    /// Writes for each fsync of the log. The fsyncs of the warm-up are counted and its writes are not, so the true figure is
-    /// a little higher.
-    fn writes_per_fsync(&self) -> Option<f64> {
-        let fsyncs: u64 = self.fsync_counts.iter().sum();
-        let writes: u64 = self.rounds.iter().map(|round| round.successes).sum();
-        #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-        let ratio = writes as f64 / fsyncs as f64;
-        (fsyncs > 0).then_some(ratio)
-    }
 }
 
 /// 0 if there are no values.
@@ -273,58 +227,10 @@ fn main() -> Result<()> {
         let measured = (options.rounds, options.seconds);
         return backup::run(&runtime, &options.bin_dir, items, measured);
     }
-    if let Some(items) = options.scale {
-        let measured = (options.rounds, options.seconds);
-        return scale::run(&runtime, &options.bin_dir, items, measured);
+    if let Some(language) = &options.sdk {
+        return runtime.block_on(sdks::run(&options, language));
     }
-    measure_page(&runtime, &options)
-}
-
-/// Measures the rows of the page, or those that `--only` selects.
-fn measure_page(runtime: &Runtime, options: &Options) -> Result<()> {
-    let folder = tempfile::tempdir().context("no temporary folder")?;
-    let fsync = machine::fsync_time(folder.path())?;
-    let servers = runtime.block_on(Servers::start(&options.bin_dir, folder.path()))?;
-    let mut rows = rows(&servers);
-    rows.retain(|row| options.selects(&row.name));
-    anyhow::ensure!(!rows.is_empty(), "no row's name contains a text of --only");
-    runtime.block_on(prepare(&servers))?;
-    for round in 0..options.rounds {
-        for row in &mut rows {
-            eprintln!(
-                "round {} of {}: {} x{}",
-                round + 1,
-                options.rounds,
-                row.name,
-                row.connections
-            );
-            let load = Load {
-                address: row.address,
-                opening: (row.opening)(),
-                requests: (row.requests)()?,
-                parser: row.parser,
-                connections: row.connections,
-                duration: options.seconds,
-            };
-            let before = count_fsyncs(runtime, row)?;
-            let measured = load.run().with_context(|| row.name.clone())?;
-            if let (Some(before), Some(after)) = (before, count_fsyncs(runtime, row)?) {
-                row.fsync_counts.push(after - before);
-            }
-            row.rounds.push(measured);
-        }
-    }
-    if !options.only.is_empty() {
-        println!("{}", page::figures(&rows)?);
-        return Ok(());
-    }
-    let tables = runtime.block_on(machine::tables(&servers))?;
-    let page = page::page(options, &machine::describe(), &rows, fsync, &tables)?;
-    if let Some(out) = &options.out {
-        page::replace_head(out, &page)?;
-    }
-    println!("{page}");
-    Ok(())
+    rows::run(&runtime, &options)
 }
 
 /// An item with a value that no other request writes.
@@ -333,28 +239,6 @@ fn item(number: usize) -> Value {
     let mut item = key(number);
     item["value"] = json!({"S": value});
     item
-}
-
-/// Writes the items that the read rows find: some for every connection, and a partition with ten items.
-async fn prepare(servers: &Servers) -> Result<()> {
-    for endpoint in servers.stores() {
-        let client = endpoint.client();
-        let limit = Duration::from_secs(30);
-        client.call_until_ok("CreateTable", &servers::table("bench"), limit).await?;
-        for number in (0..REQUESTS).filter(|number| number % REQUESTS_EACH < KEYS_EACH) {
-            let put = json!({"TableName": "bench", "Item": item(number)});
-            client.call_until_ok("PutItem", &put, limit).await?;
-        }
-        for number in 0..QUERY_ITEMS {
-            let mut item = item(0);
-            item["pk"] = json!({"S": "ten"});
-            item["sk"] = json!({"S": number.to_string()});
-            client
-                .call_until_ok("PutItem", &json!({"TableName": "bench", "Item": item}), limit)
-                .await?;
-        }
-    }
-    Ok(())
 }
 
 /// Makes the requests of one row from their numbers.
@@ -370,88 +254,10 @@ fn requests(
     })
 }
 
-fn rows(servers: &Servers) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for connections in [1, 32] {
-        let mut add = |name: String, address, parser: Parser, requests, fsyncs| {
-            rows.push(Row {
-                name,
-                connections,
-                address,
-                parser,
-                opening: Bytes::new,
-                requests,
-                fsyncs,
-                rounds: Vec::new(),
-                fsync_counts: Vec::new(),
-            });
-        };
-        if let Some(redis) = servers.redis {
-            let set = |number| resp::set(&name(number), &vec![b'x'; VALUE_BYTES]);
-            let get = |number| resp::get(&name(number));
-            let sets = Box::new(move || Ok((0..REQUESTS).map(set).collect()));
-            let gets = Box::new(move || Ok((0..REQUESTS).map(get).collect()));
-            add(format!("SET, {REDIS}"), redis, resp::parse, sets, None);
-            add(format!("GET, {REDIS}"), redis, resp::parse, gets, None);
-        }
-        for endpoint in servers.all() {
-            let (label, address) = (&endpoint.label, endpoint.address);
-            let mut add = |name: &str, requests, fsyncs| {
-                add(format!("{name}, {label}"), address, http::parse, requests, fsyncs);
-            };
-            let put = |number| json!({"TableName": "bench", "Item": item(number)});
-            let get = |number| json!({"TableName": "bench", "Key": key(number)});
-            let strong =
-                |number| json!({"TableName": "bench", "Key": key(number), "ConsistentRead": true});
-            let query = |_| {
-                json!({
-                    "TableName": "bench",
-                    "KeyConditionExpression": "pk = :pk",
-                    "ExpressionAttributeValues": {":pk": {"S": "ten"}},
-                })
-            };
-            add(
-                "PutItem",
-                requests(endpoint, "PutItem", put),
-                endpoint.metrics.clone().filter(|_| !endpoint.cache),
-            );
-            add("GetItem", requests(endpoint, "GetItem", get), None);
-            if !endpoint.cache {
-                let requests = requests(endpoint, "GetItem", strong);
-                add("GetItem strongly consistent", requests, None);
-            }
-            add("Query of ten", requests(endpoint, "Query", query), None);
-        }
-        for endpoint in servers.all().iter().filter(|endpoint| endpoint.cache) {
-            let get = |number| dax::get("bench", &name(number), "0");
-            rows.push(Row {
-                name: format!("GetItem, native protocol, {}", endpoint.label),
-                connections,
-                address: endpoint.address,
-                parser: dax::parse,
-                opening: || dax::opening(&root_key(), "us-east-1"),
-                requests: Box::new(move || Ok((0..REQUESTS).map(get).collect())),
-                fsyncs: None,
-                rounds: Vec::new(),
-                fsync_counts: Vec::new(),
-            });
-        }
-    }
-    rows
-}
-
 fn key(number: usize) -> Value {
     json!({"pk": {"S": name(number)}, "sk": {"S": "0"}})
 }
 
 fn name(number: usize) -> String {
     format!("key-{:02}-{:02}", number / REQUESTS_EACH, number % KEYS_EACH)
-}
-
-fn count_fsyncs(runtime: &Runtime, row: &Row) -> Result<Option<u64>> {
-    let Some(url) = &row.fsyncs else {
-        return Ok(None);
-    };
-    let (_, text) = runtime.block_on(stator_tests::client::get(url))?;
-    Ok(machine::counter(&text, "fsyncs_total"))
 }

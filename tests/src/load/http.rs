@@ -58,14 +58,6 @@ pub fn parse_batch(buffer: &[u8]) -> Option<Parsed> {
     Some(Parsed { length, success: success && buffer.get(..length)?.ends_with(b"{}}") })
 }
 
-/// As [`parse`], but only a `ValidationException` is a success.
-#[must_use]
-pub fn parse_invalid(buffer: &[u8]) -> Option<Parsed> {
-    let length = parse(buffer)?.length;
-    let answer = std::str::from_utf8(buffer.get(..length)?).unwrap_or_default();
-    Some(Parsed { length, success: answer.contains("#ValidationException") })
-}
-
 fn content_length(line: &str) -> Option<usize> {
     let (name, value) = line.split_once(':')?;
     name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measures Stator and Redis in the same run, and writes docs/internals/benchmarks.md.
+//! `cargo xtask bench`: builds the programs, and runs one of the benchmarks of docs/internals/benchmarks.md.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -11,7 +11,7 @@ use crate::process::{
     run as run_command, target_directory, workspace_root,
 };
 use crate::setup::{Needed, packages};
-use crate::{conda, dependency_cache, python};
+use crate::{conda, dax_clients, dependency_cache, python, sdks};
 
 const PAGE: &str = "docs/internals/benchmarks.md";
 const POSTGRESQL: &str = "postgresql=18.6";
@@ -19,21 +19,18 @@ const POSTGRESQL: &str = "postgresql=18.6";
 /// Flags of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Seconds for each row in each round. Default: 3, and 600 for each side of `steady`.
+    /// Seconds for each row in each round. Default: 5, and 600 for each side of `steady`.
     /// For `overload` and `isolation`, the length of the load: 20. For `load`, that of each rate: 10.
-    #[arg(long, default_value = "3", default_value_ifs([("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "isolation", "20"), ("subject", "load", "10")]))]
+    #[arg(long, default_value = "5", default_value_ifs([("subject", "steady", "600"), ("subject", "overload", "20"), ("subject", "isolation", "20"), ("subject", "load", "10")]))]
     seconds: String,
     /// Number of rounds.
     #[arg(long, default_value = "3")]
     rounds: String,
-    /// Compare a table of `--items` items of 100 bytes with one of ten thousand instead, and print the report.
-    #[arg(long)]
-    scale: bool,
     /// Measure this subject instead, and print the report.
-    #[arg(value_enum, conflicts_with = "scale")]
+    #[arg(value_enum)]
     subject: Option<Subject>,
-    /// Measure only the rows whose name contains this text, and print them instead of writing a page. Repeatable.
-    #[arg(long, conflicts_with = "scale")]
+    /// Measure only the rows whose name contains this text, and print them. Repeatable.
+    #[arg(long)]
     only: Vec<String>,
     /// Number of items in the large table. For `undo` the default is a million.
     #[arg(long, default_value = "10000000", default_value_if("subject", "undo", "1000000"))]
@@ -42,8 +39,12 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
     /// Measure the programs as they are shipped, with optimisation of the whole program. Their build takes far longer.
+    /// Without a subject, this also rewrites the head of docs/internals/benchmarks.md.
     #[arg(long)]
     release: bool,
+    /// For `etcd`, add rows for the storage node of another build, whose programs are in this folder.
+    #[arg(long, value_name = "FOLDER")]
+    baseline: Option<PathBuf>,
     /// Build the measured programs, and measure nothing.
     #[arg(long)]
     build_only: bool,
@@ -57,6 +58,8 @@ impl Options {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Subject {
+    /// The latency that the SDKs and DAX clients for Python, JavaScript and Java see.
+    Sdks,
     /// The cache beside Redis: the processor time of each kind of hit, and the memory of an item.
     Redis,
     /// A coherent cache: how soon other writers show, its hits beside them, and its cost for the database.
@@ -67,8 +70,6 @@ enum Subject {
     Undo,
     /// Polls behind deleted items, and reads from a slow disk. It needs Linux and a C compiler.
     Reads,
-    /// Each application workload on three nodes, with every answer checked.
-    Workloads,
     /// Each application workload at twice its capacity: goodput, recovery, and the reads of another table.
     Overload,
     /// Another table's writes beside bulk loaders, stream readers and busy global indexes.
@@ -77,7 +78,7 @@ enum Subject {
     Load,
     /// Many clients on one item, and transactions on four accounts.
     Contention,
-    /// Three nodes beside etcd, and reads beside Redis, with the processor time for each request.
+    /// Three nodes beside etcd, with the processor time for each request.
     Etcd,
     /// Three nodes beside PostgreSQL with two standbys: writes, reads, YCSB and the application workloads. It needs micromamba.
     Postgres,
@@ -93,7 +94,7 @@ enum Subject {
     Classes,
     /// A search in 100,000 embeddings beside pgvector: recall and latency.
     Vectors,
-    /// The engine and replication, each alone. `etcd` has the row `parse` for HTTP alone.
+    /// The engine and replication, each alone.
     Layers,
 }
 
@@ -105,7 +106,6 @@ fn validate(options: &Options) -> Result<()> {
             Subject::Etcd
                 | Subject::Postgres
                 | Subject::Redis
-                | Subject::Workloads
                 | Subject::Overload
                 | Subject::Isolation
                 | Subject::Contention
@@ -115,13 +115,15 @@ fn validate(options: &Options) -> Result<()> {
     let has_chart =
         matches!(options.subject, Some(Subject::Postgres | Subject::Redis | Subject::Load));
     ensure!(has_chart || options.chart.is_none(), "this subject does not take --chart");
+    let is_etcd = matches!(options.subject, Some(Subject::Etcd));
+    ensure!(is_etcd || options.baseline.is_none(), "this subject does not take --baseline");
     let is_postgres = matches!(options.subject, Some(Subject::Postgres));
     if is_postgres && !options.build_only { require(&["micromamba"]) } else { Ok(()) }
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
     validate(options)?;
-    build(options.profile())?;
+    build(options)?;
     if options.build_only {
         return Ok(());
     }
@@ -145,13 +147,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(chart) = &options.chart {
         bench.arg("--chart").arg(chart);
     }
+    if let Some(baseline) = &options.baseline {
+        bench.arg("--baseline-dir").arg(baseline);
+    }
     match (options.only.first(), options.subject) {
         (_, Some(Subject::Etcd)) => bench.arg("--etcd").arg(etcd()?),
         (_, Some(Subject::Steady)) => bench.args(["--steady", "--etcd"]).arg(etcd()?),
         (_, Some(Subject::Postgres)) => return beside_postgres(&mut bench),
         (_, Some(Subject::Redis)) => bench.arg("--redis"),
         (_, Some(Subject::Coherent)) => bench.arg("--coherent"),
-        (_, Some(Subject::Workloads)) => bench.arg("--workloads"),
         (_, Some(Subject::Overload)) => bench.arg("--overload"),
         (_, Some(Subject::Isolation)) => bench.arg("--isolation"),
         (_, Some(Subject::Contention)) => bench.arg("--contention"),
@@ -167,12 +171,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         (None, Some(Subject::Load)) => bench.arg("--load"),
         (None, Some(Subject::Reads)) => bench.arg("--reads"),
         (None, Some(Subject::Backup)) => bench.args(["--backup", &options.items]),
-        (None, Some(Subject::Undo)) => {
-            build_cli(options)?;
-            bench.args(["--undo", &options.items])
-        }
-        (None, None) if options.scale => bench.args(["--scale", &options.items]),
-        (None, None) => bench.arg("--out").arg(workspace_root().join(PAGE)),
+        (None, Some(Subject::Undo)) => bench.args(["--undo", &options.items]),
+        (None, Some(Subject::Sdks)) => return with_each_sdk(&bench),
+        (None, None) if options.release => bench.arg("--out").arg(workspace_root().join(PAGE)),
+        (None, None) => &mut bench,
     };
     run_command(&mut bench)
 }
@@ -208,6 +210,30 @@ fn beside_postgres(bench: &mut Command) -> Result<()> {
     result
 }
 
+/// Fetches the SDKs, and runs `bench` with the program of each language.
+fn with_each_sdk(bench: &Command) -> Result<()> {
+    packages(&dax_clients::TOOLS)?;
+    let sources = workspace_root().join("tests/dax");
+    let cache = cache_directory()?;
+    let mut python = Command::new(python::environment(python::TESTS)?.join("python"));
+    python.arg(sources.join("latency.py"));
+    let javascript = sdks::javascript(
+        &sources.join("javascript"),
+        &cache.join("dax-javascript"),
+        "latency.mjs",
+    )?;
+    // `sdks::java` would switch off the optimising compiler.
+    let mut java = Command::new("java");
+    let class_path = sdks::maven(&sources.join("java"), &cache.join("dax-java"))?;
+    java.args(["-cp", &class_path, "dev.stator.Latency"]);
+    for (language, sdk) in [("Python", python), ("JavaScript", javascript), ("Java", java)] {
+        let mut command = Command::new(bench.get_program());
+        command.args(bench.get_args()).args(["--sdk", language, "--"]);
+        run_command(command.arg(sdk.get_program()).args(sdk.get_args()))?;
+    }
+    Ok(())
+}
+
 fn vectors(options: &Options) -> Result<()> {
     require(&["micromamba"])?;
     let bin = python::environment("tests/tools/vector-bench-requirements.txt")?;
@@ -240,16 +266,14 @@ fn at_scale(subject: &str, options: &Options) -> Result<()> {
     )
 }
 
-fn build_cli(options: &Options) -> Result<()> {
+/// Builds the measured programs and the load generator, but not the operator.
+///
+/// Each subject selects the same packages, so that all share their compiled dependencies.
+fn build(options: &Options) -> Result<()> {
     let profile = options.profile();
-    run_command(&mut cargo(&["build", "--profile", profile, "--locked", "--package=stator"]))
-}
-
-/// Builds the measured programs and the load generator, but not the Kubernetes parts of the workspace.
-fn build(profile: &str) -> Result<()> {
     println!("building the programs ({profile} profile)");
     dependency_cache::restore(profile, &target_directory())?;
-    run_command(&mut cargo(&[
+    let mut build = cargo(&[
         "build",
         "--profile",
         profile,
@@ -260,10 +284,16 @@ fn build(profile: &str) -> Result<()> {
         "--package=stator-dax-proxy",
         "--package=stator-storage-node-layers",
         "--package=stator-tests",
+        "--package=stator",
         "--bin=storage-node",
         "--bin=dax-proxy",
         "--bin=bench",
-        "--bin=layers",
-    ]))?;
+    ]);
+    match options.subject {
+        Some(Subject::Undo) => build.arg("--bin=stator"),
+        Some(Subject::Layers) => build.arg("--bin=layers"),
+        _ => &mut build,
+    };
+    run_command(&mut build)?;
     dependency_cache::save(profile)
 }

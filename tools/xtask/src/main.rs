@@ -75,7 +75,7 @@ enum Command {
     /// Run a kind cluster with three workers in three zones, with or without Docker (`cargo xtask local-kubernetes help`).
     #[command(visible_alias = "kind")]
     LocalKubernetes(local_kubernetes::Options),
-    /// Measure Stator and Redis in the same run, and write docs/internals/benchmarks.md.
+    /// Run one of the benchmarks of docs/internals/benchmarks.md.
     Bench(bench::Options),
     /// Run the DAX clients for JavaScript and Java against a cache, and compare each answer with that of the storage node.
     DaxClients,

@@ -35,10 +35,11 @@ pub(crate) const LINTERS: [Needed; 2] = [
 ];
 
 /// The Python that `ruff.toml` holds for.
-const PYTHON: [&str; 11] = [
+const PYTHON: [&str; 12] = [
     "examples",
     "tests/dax/caches.py",
     "tests/dax/large_cluster.py",
+    "tests/dax/latency.py",
     "tests/dax/test_budget.py",
     "tests/dax/test_freshness.py",
     "tests/dax/test_lease_table.py",
@@ -51,6 +52,7 @@ const PYTHON: [&str; 11] = [
 /// Each group is one run of mypy, because two folders have a `conftest` module.
 const TYPED_PYTHON: [&[&str]; 2] = [
     &[
+        "tests/dax/latency.py",
         "tests/tools",
         "tests/tests/kube/access.py",
         "tests/tests/kube/todo.py",

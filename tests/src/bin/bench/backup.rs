@@ -16,9 +16,9 @@ use stator_tests::load::{Load, Measured, http};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
-use crate::scale::{disk_mib, load as fill};
+use crate::large_table::{disk_mib, load as fill};
 use crate::servers::{Endpoint, Servers, table};
-use crate::{machine, median, scale};
+use crate::{large_table, machine, median};
 
 pub(crate) const TABLE: &str = "large";
 const BUCKET: &str = "bench";
@@ -383,7 +383,7 @@ fn micros(rounds: &[Measured], quantile: f64) -> f64 {
 fn item(number: u64) -> Value {
     let mut random = StdRng::seed_from_u64(number);
     let value: String = (0..4).map(|_| format!("{:016x}", random.random::<u64>())).collect();
-    let mut item = scale::key(number);
+    let mut item = large_table::key(number);
     item["v"] = json!({"S": value});
     item
 }

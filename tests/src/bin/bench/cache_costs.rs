@@ -140,7 +140,7 @@ impl Side {
 impl Setup {
     async fn start(servers: &mut Servers) -> Result<Self> {
         let redis = servers.start_redis().await?.context("redis-server is not on the PATH")?;
-        let store = servers.nodes("store", 1, &[], None).await?.pop().context("no node")?;
+        let store = servers.nodes(1, &[], None).await?.pop().context("no node")?;
         let admin = store.client();
         for name in ["bench", "small"] {
             admin.call_until_ok("CreateTable", &table(name), START_LIMIT).await?;
@@ -150,7 +150,7 @@ impl Setup {
         let sets = (0..ITEMS).map(|number| resp::set(&redis_key(number), &value));
         send_all(&redis, &[], resp::parse, sets).await?;
         let user = user_with_one_policy(&admin).await?;
-        let cache = servers.proxy("cache", &store).await?;
+        let cache = servers.proxy(std::slice::from_ref(&store), &[]).await?;
         Ok(Self { redis, store, cache, user })
     }
 
@@ -241,8 +241,9 @@ impl Setup {
         send_all(&self.redis, &[], resp::parse, (0..SMALL_ITEMS).map(set)).await?;
         let redis_bytes = bytes_each(self.redis.resident_mib()? - before_mib);
 
-        let cache =
-            servers.proxy_with("memory", &self.store, &["--cache-size-bytes=1073741824"]).await?;
+        let cache = servers
+            .proxy(std::slice::from_ref(&self.store), &["--cache-size-bytes=1073741824"])
+            .await?;
         let small = |number| {
             let (name, value) = (name(number), "x".repeat(SMALL_BYTES - 18));
             json!({"pk": {"S": name}, "sk": {"S": "0"}, "v": {"S": value}})

@@ -16,7 +16,7 @@ use stator_tests::load::{Load, http};
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
+use crate::servers::{Endpoint, START_LIMIT, Servers, table};
 use crate::{CONNECTIONS_MAX, Options, item, key, machine, median, requests};
 
 const TABLE: &str = "indexed";
@@ -31,7 +31,7 @@ const DELAY_SAMPLES: usize = 800;
 pub(crate) fn run(runtime: &Runtime, options: &Options) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let servers = Servers::none(&options.bin_dir, folder.path())?;
-    let nodes = runtime.block_on(servers.nodes(THREE, 3, &[], None))?;
+    let nodes = runtime.block_on(servers.nodes(3, &[], None))?;
     let direct = nodes[0].client();
     let [delays, index, counter] = runtime.block_on(async {
         create_tables(&direct).await?;

@@ -1,4 +1,4 @@
-//! Stator beside etcd and Redis, with the servers' processor time for each request.
+//! Stator beside etcd, with the servers' processor time for each request.
 //!
 //! The sides take turns. Each turn starts its servers on empty volumes and ends them, so no idle server loads the machine.
 
@@ -14,10 +14,9 @@ use crate::sides::{Deployment, Operation, Side};
 use crate::{Options, machine, median};
 
 /// Each side runs the cases in this order. Reads come before writes, which leave background work behind.
-const CASES: [Case; 11] = [
+const CASES: [Case; 9] = [
     Case::Idle,
     Case::Busy(Operation::Get, 32),
-    Case::Busy(Operation::Parse, 32),
     Case::Lone(Operation::StrongRead),
     Case::Busy(Operation::StrongRead, 32),
     Case::Lone(Operation::Write),
@@ -25,7 +24,6 @@ const CASES: [Case; 11] = [
     Case::Busy(Operation::Transaction, 32),
     Case::Busy(Operation::Write, 256),
     Case::Busy(Operation::Batch, 32),
-    Case::Busy(Operation::NativeGet, 32),
 ];
 const WRITES: Case = Case::Busy(Operation::Write, 32);
 /// Linux counts processor time in steps of 10 ms, so an idle row is measured this many times as long as others.
@@ -76,10 +74,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
     for round in 1..=options.rounds {
         for &side in &sides {
             let started = runtime.block_on(Deployment::start(side, options, etcd));
-            let Some(mut deployment) = started.context(side.name())? else {
-                eprintln!("skipping {}: its program is missing", side.name());
-                continue;
-            };
+            let mut deployment = started.context(side.name())?;
             for row in rows.iter_mut().filter(|row| row.side == side) {
                 eprintln!("round {round}: {}; processes {:?}", row.name(), deployment.processes);
                 let sample = row.case.measure(&mut deployment, options.seconds);
@@ -91,25 +86,22 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, etcd: &Path) -> Result<(
         }
         sides.reverse();
     }
-    rows.retain(|row| !row.rounds.is_empty());
     report(&rows, options);
     report_counts(&rows)
 }
 
 impl Case {
     fn sides(self) -> &'static [Side] {
-        use Side::{
-            Baseline, Cache, Etcd, Full, Guarded, Nine, Plain, Redis, Single, TenTables, Tls,
-        };
+        use Side::{Baseline, Etcd, Full, Guarded, Nine, Plain, TenTables, Tls};
         match self {
-            Self::Busy(Operation::Get, _) => &[Redis, Single],
-            Self::Busy(Operation::Parse, _) => &[Single],
-            Self::Busy(Operation::NativeGet, _) => &[Cache],
-            Self::Busy(Operation::Transaction, _) => &[Plain, Baseline, Tls, Guarded],
-            Self::Busy(Operation::Batch, _) => &[Plain, Baseline],
-            WRITES => &[Etcd, Plain, Baseline, TenTables, Nine, Tls, Guarded, Full, Single],
-            Self::Busy(Operation::Write, _) => &[Etcd, Plain, Baseline, Nine, Tls, Guarded],
-            _ => &[Etcd, Plain, Baseline, Tls, Guarded],
+            Self::Idle => &[Etcd, Plain],
+            Self::Lone(_) => &[Etcd, Plain, Baseline],
+            WRITES => &[Etcd, Plain, Baseline, TenTables, Nine, Tls, Guarded, Full],
+            Self::Busy(Operation::Write, _) => &[Etcd, Plain, Baseline, Nine],
+            Self::Busy(Operation::StrongRead, _) => &[Etcd, Plain, Baseline, Tls, Guarded],
+            Self::Busy(Operation::Get | Operation::Transaction | Operation::Batch, _) => {
+                &[Plain, Baseline]
+            }
         }
     }
 
@@ -197,12 +189,12 @@ impl Row {
 
     fn ratio(&self, rows: &[Self]) -> Option<String> {
         let reference = match (self.case, self.side) {
-            (Case::Idle, _) | (_, Side::Etcd | Side::Redis) | (WRITES, Side::Single) => {
-                return None;
+            (Case::Idle, _) | (_, Side::Etcd) => return None,
+            (Case::Busy(Operation::Transaction | Operation::Batch, _), Side::Plain) => {
+                (WRITES, Side::Plain)
             }
-            (_, Side::Single | Side::Cache) => (Case::Busy(Operation::Get, 32), Side::Redis),
-            (Case::Busy(Operation::Transaction | Operation::Batch, _), side) => (WRITES, side),
-            (case, _) => (case, Side::Etcd),
+            (case, Side::Plain) => (case, Side::Etcd),
+            (case, _) => (case, Side::Plain),
         };
         let other = rows.iter().find(|row| (row.case, row.side) == reference)?;
         let ratio = median(self.figures().zip(other.figures()).map(|(own, other)| own / other));
@@ -217,12 +209,11 @@ impl Row {
 
 fn report(rows: &[Row], Options { rounds, seconds, .. }: &Options) {
     println!(
-        "# Stator, etcd and Redis\n\n\
+        "# Stator and etcd\n\n\
          Medians of {rounds} rounds of {seconds:?}, with the range in brackets, on {}.\n\
          Values have 1 KB. Requests to Stator are signed. x32 means 32 connections, spread over all nodes.\n\
          etcd, plain, TLS and guarded have three nodes. TLS is between nodes, and guarded adds ten policies and encryption.\n\
          A lone row asks each node in turn, and shows the mean of their medians. A transaction has two puts and no token.\n\
-         A parsed request is a PutItem that its validation refuses.\n\
          A batch has 25 items of 100 bytes. Full has three nodes, and a table with a global index, a stream and recovery.\n\n\
          | row | figure | processor us per request: all servers; the busiest | ratio |\n|---|---|---|---|",
         machine::describe()

@@ -11,7 +11,7 @@ use stator_tests::client::{Answer, Client, get};
 use stator_workloads::{Settings, Workload};
 use tokio::time::{Instant, sleep};
 
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
+use crate::servers::{Endpoint, START_LIMIT, Servers, table};
 use crate::{CONNECTIONS_MAX, Options, machine, median};
 
 const ONE_WAY: Duration = Duration::from_millis(1);
@@ -57,7 +57,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let servers = Servers::none(&options.bin_dir, folder.path())?;
     // This setting has no quota for a partition.
-    let nodes = servers.nodes(THREE, 3, &["--throttling=configured"], Some(ONE_WAY)).await?;
+    let nodes = servers.nodes(3, &["--throttling=configured"], Some(ONE_WAY)).await?;
     nodes[0].client().call_until_ok("CreateTable", &table(TABLE), START_LIMIT).await?;
     await_settled_leaders(&nodes).await?;
     println!(

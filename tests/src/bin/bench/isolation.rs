@@ -18,8 +18,8 @@ use crate::overload::leader_changes;
 use crate::pool::{Pool, Requests};
 use crate::probe::Probe;
 use crate::processors::Processors;
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
-use crate::{Options, scale};
+use crate::servers::{Endpoint, START_LIMIT, Servers, table};
+use crate::{Options, large_table};
 
 const LOUD: &str = "loud";
 const BATCH_ITEMS: usize = 25;
@@ -62,7 +62,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     for (name, clients, load) in ROWS.into_iter().filter(|(name, ..)| options.selects(name)) {
         let folder = tempfile::tempdir().context("no temporary folder")?;
         let servers = Servers::none(&options.bin_dir, folder.path())?;
-        let nodes = processors.start(servers.nodes(THREE, 3, &[], None)).await?;
+        let nodes = processors.start(servers.nodes(3, &[], None)).await?;
         println!("| {name} | {} |", measure(&nodes, load, clients, options.seconds).await?);
     }
     Ok(())
@@ -221,7 +221,7 @@ async fn replays(node: &Endpoint, clients: usize) -> Result<Vec<Vec<Bytes>>> {
         json!({"StreamEnabled": true, "StreamViewType": "NEW_IMAGE"});
     let created = node.client().call_until_ok("CreateTable", &definition, START_LIMIT).await?;
     let arn = &created["TableDescription"]["LatestStreamArn"];
-    scale::put_all(node, LOUD, STREAM_RECORDS, scale::large_item).await?;
+    large_table::put_all(node, LOUD, STREAM_RECORDS, large_table::large_item).await?;
     let signer = Requests::new();
     let pool = Pool::new(node.address);
     let call = async |operation, request: Value| {

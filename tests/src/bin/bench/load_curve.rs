@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use crate::chart::LineChart;
 use crate::overload::{Load, Period};
 use crate::processors::Processors;
-use crate::servers::{Servers, THREE};
+use crate::servers::Servers;
 use crate::{Options, machine};
 
 const WORKLOAD: Workload = Workload::Sessions;
@@ -20,7 +20,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let (machine, folder) =
         (machine::describe(), tempfile::tempdir().context("no temporary folder")?);
     let servers = Servers::none(&options.bin_dir, folder.path())?;
-    let nodes = Processors::choose()?.start(servers.nodes(THREE, 3, &[], None)).await?;
+    let nodes = Processors::choose()?.start(servers.nodes(3, &[], None)).await?;
     let load = Load::create(&nodes, WORKLOAD, CLIENTS).await?;
     let capacity = load.capacity(options.seconds).await?;
     println!(

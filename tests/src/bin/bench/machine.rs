@@ -4,11 +4,11 @@ use std::io::{Seek as _, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::servers::{Servers, table};
+use crate::servers::{Endpoint, Servers, table};
 
 /// How many tables are made to find the cost of one.
 const TABLES: usize = 500;
@@ -39,7 +39,7 @@ pub(crate) async fn tables(servers: &Servers) -> Result<Tables> {
     let mut fresh = None;
     for _ in 0..STARTS {
         let start = Instant::now();
-        fresh = Some(servers.fresh_node().await?);
+        fresh = Some(servers.dev_node().await?);
         starts.push(start.elapsed().as_secs_f64() * 1000.0);
     }
     starts.sort_by(f64::total_cmp);
@@ -93,6 +93,27 @@ pub(crate) fn processor_time(process: u32) -> Result<Duration> {
     Ok(ProcessStat::read(process)?.own)
 }
 
+/// Waits for a second in which the nodes together use under a tenth of a processor. Their compactions have then ended.
+pub(crate) async fn wait_until_idle(nodes: &[Endpoint]) -> Result<()> {
+    const STEP: Duration = Duration::from_secs(1);
+    let used = || nodes.iter().map(|node| processor_time(node.process)).sum::<Result<Duration>>();
+    for _ in 0..600 {
+        let before = used()?;
+        tokio::time::sleep(STEP).await;
+        if used()? - before < STEP / 10 {
+            return Ok(());
+        }
+    }
+    bail!("the nodes are still busy after ten minutes")
+}
+
+/// Returns the bytes that a process has read from a disk. Reads that the page cache answers do not count.
+pub(crate) fn disk_bytes_read(process: u32) -> Result<u64> {
+    let counts = std::fs::read_to_string(format!("/proc/{process}/io")).context("no I/O counts")?;
+    let bytes = counts.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+    Ok(bytes.context("no read_bytes")?.parse()?)
+}
+
 /// The processor time of a process and of all its children, including those that have ended.
 pub(crate) fn family_processor_time(parent: u32) -> Result<Duration> {
     // When the parent reaps a child, the child's time moves to the parent. A pass that overlaps with that could miss it.
@@ -108,7 +129,7 @@ pub(crate) fn family_processor_time(parent: u32) -> Result<Duration> {
             return Ok(before.own + before.reaped + living);
         }
     }
-    anyhow::bail!("the children of process {parent} keep ending")
+    bail!("the children of process {parent} keep ending")
 }
 
 /// A part of `/proc/PID/stat`.

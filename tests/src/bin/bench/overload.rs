@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::pool::{Pool, Requests};
 use crate::probe::Probe;
 use crate::processors::Processors;
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE, table};
+use crate::servers::{Endpoint, START_LIMIT, Servers, table};
 use crate::{Options, machine};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ pub(crate) async fn run(options: &Options, clients: usize) -> Result<()> {
     for workload in workloads {
         let folder = tempfile::tempdir().context("no temporary folder")?;
         let servers = Servers::none(&options.bin_dir, folder.path())?;
-        let nodes = processors.start(servers.nodes(THREE, 3, &[], None)).await?;
+        let nodes = processors.start(servers.nodes(3, &[], None)).await?;
         let figures = measure(&nodes, workload, clients, options.seconds).await?;
         println!("| {} | {figures} |", workload.name());
     }

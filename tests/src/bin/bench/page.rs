@@ -6,34 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
-use crate::servers::{CACHED, DEV, REDIS, SINGLE, THREE};
-use crate::{Options, Row, machine};
+use crate::rows::{Counter, LARGE_ITEMS, Row, Section};
+use crate::{Options, machine, median};
 
 /// The first heading that a run does not write.
-const TAIL: &str = "\n## Where the time goes\n";
-
-/// The label, heading and introduction of each deployment, in the order of the page.
-const SECTIONS: [(&str, &str, &str); 5] = [
-    (
-        THREE,
-        "Three nodes",
-        "Three nodes run `storage-node serve` and verify signatures, without TLS or read leases.\n\
-         The client sends every request to the first node.",
-    ),
-    (SINGLE, "One node", "One node runs `storage-node serve` and verifies signatures."),
-    (
-        CACHED,
-        "A cache in front of one node",
-        "Reads are cache hits, and writes go through to the node.",
-    ),
-    (DEV, "One node in dev mode", "`storage-node dev` verifies no signatures."),
-    (REDIS, "Redis", "Redis is the baseline for this machine, and keeps its data in memory only."),
-];
+const TAIL: &str = "\n## As SDKs see it\n";
 
 pub(crate) fn page(
     options: &Options,
     hardware: &str,
-    rows: &[Row],
+    rows: &[Row<'_>],
     fsync: Duration,
     tables: &machine::Tables,
 ) -> Result<String> {
@@ -41,12 +23,11 @@ pub(crate) fn page(
     let build = if options.bin_dir.ends_with("dist") { " --release" } else { "" };
     Ok(format!(
         "# Benchmarks\n\n\
-         `cargo xtask bench{build} --rounds {rounds} --seconds {seconds}` measured everything down to \"One node, idle\" in one run, \
-         and wrote this page.\n\
-         The load generator and all servers shared one machine: {hardware}.\n\
-         A write of 4 KB with fdatasync took {} µs (median).\n\n\
-         Items have 1 KB, and PutItem is durable before it is acknowledged.\n\
-         Each figure is the median of the rounds, with the slowest and fastest round in brackets.\n\
+         The clients and all servers shared one machine: {hardware}.\n\
+         A write of 4 KB with fdatasync took {} µs. [Method](#method) describes the build, and how far runs differ.\n\n\
+         `cargo xtask bench{build}` writes this page down to \"One node, idle\".\n\
+         Items have 1 KB, requests are signed, and PutItem is durable before it is acknowledged.\n\
+         Each figure is the median of {rounds} rounds of {seconds} s, with the slowest and the fastest round in brackets.\n\
          {}{}",
         fsync.as_micros(),
         figures(rows)?,
@@ -64,48 +45,79 @@ pub(crate) fn replace_head(file: &Path, head: &str) -> Result<()> {
     std::fs::write(file, [head, tail].concat()).context("cannot write the page")
 }
 
-/// A section for each deployment that has rows.
-pub(crate) fn figures(rows: &[Row]) -> Result<String> {
+/// Returns each section that has rows.
+pub(crate) fn figures(rows: &[Row<'_>]) -> Result<String> {
     let mut page = String::new();
-    for (label, heading, introduction) in SECTIONS {
-        let suffix = format!(", {label}");
-        let rows: Vec<_> =
-            rows.iter().filter_map(|row| Some((row.name.strip_suffix(&suffix)?, row))).collect();
+    for section in [Section::ThreeNodes, Section::Cache, Section::OneNode, Section::Redis] {
+        let rows = Vec::from_iter(rows.iter().filter(|row| row.section == section));
         if !rows.is_empty() {
-            writeln!(page, "\n## {heading}\n\n{introduction}\n")?;
-            section(&mut page, &rows)?;
+            writeln!(page, "\n{}\n", introduction(section))?;
+            table(&mut page, &rows)?;
+            notes(&mut page, &rows)?;
         }
     }
     Ok(page)
 }
 
-/// Writes the rows of one deployment, each with the name of its operation.
-fn section(page: &mut String, rows: &[(&str, &Row)]) -> Result<()> {
+fn introduction(section: Section) -> String {
+    match section {
+        Section::ThreeNodes => "## Three nodes\n\n\
+            The nodes have default settings, and no TLS. The connections are spread over all nodes, and the table fits into memory."
+            .to_owned(),
+        Section::Cache => format!(
+            "## The cache, against three nodes that read from disk\n\n\
+             GetItem reads a table of {} thousand items. The cache holds all of them, and the nodes' page cache holds none.",
+            LARGE_ITEMS / 1000
+        ),
+        Section::OneNode => "## One node".to_owned(),
+        Section::Redis => "## Redis\n\n\
+            Redis is the baseline for this machine, and keeps its data in memory only."
+            .to_owned(),
+    }
+}
+
+fn table(page: &mut String, rows: &[&Row<'_>]) -> Result<()> {
     writeln!(page, "| operation | connections | requests/s | p50/p99, µs |")?;
     writeln!(page, "|---|---|---|---|")?;
-    let mut rows = rows.to_vec();
-    rows.sort_by_key(|(_, row)| std::cmp::Reverse(row.connections));
-    for (operation, row) in &rows {
+    for row in rows {
         let rates = row.rates();
         writeln!(
             page,
-            "| {operation} | {} | {:.0} [{:.0}–{:.0}] | {}/{} |",
+            "| {} | {} | {:.0} [{:.0}–{:.0}] | {:.0}/{:.0} |",
+            row.operation,
             row.connections,
-            row.rate(),
-            rates.first().copied().unwrap_or(0.0),
-            rates.last().copied().unwrap_or(0.0),
+            median(rates.iter().copied()),
+            rates.first().context("no round")?,
+            rates.last().context("no round")?,
             row.latency_us(0.5),
             row.latency_us(0.99),
         )?;
     }
-    for (operation, row) in &rows {
+    Ok(())
+}
+
+/// Writes what the servers have counted, and each failure.
+fn notes(page: &mut String, rows: &[&Row<'_>]) -> Result<()> {
+    for row in rows {
         let connections = row.connections;
-        if let Some(writes) = row.writes_per_fsync().filter(|_| connections > 1) {
-            writeln!(page, "\nAt {connections} connections, {writes:.1} writes shared an fsync.")?;
+        match row.counter.filter(|_| connections > 1) {
+            Some(Counter::Fsyncs) => {
+                // Every node syncs every write.
+                let writes = row.endpoints() as f64 / row.counted_per_answer();
+                writeln!(
+                    page,
+                    "\nAt {connections} connections, {writes:.1} writes shared an fsync."
+                )?;
+            }
+            Some(Counter::DiskBytes) => {
+                let kib = row.counted_per_answer() / 1024.0;
+                writeln!(page, "\nWithout the cache, a GetItem read {kib:.1} KiB from the disk.")?;
+            }
+            Some(Counter::Misses) | None => {}
         }
         for round in &row.rounds {
             if let Some(failure) = &round.first_failure {
-                let count = round.failures;
+                let (operation, count) = (row.operation, round.failures);
                 writeln!(page, "\n{operation} failed {count} times, first with `{failure}`.")?;
             }
         }

@@ -25,7 +25,7 @@ use tokio::runtime::Runtime;
 
 use crate::chart::BarChart;
 use crate::{Options, machine, median};
-use cases::Case;
+use cases::{Case, Mix};
 use cluster::Cluster;
 use store::Store;
 
@@ -140,9 +140,11 @@ fn report(rows: &[Row], version: &str, Options { rounds, seconds, .. }: &Options
 
 fn chart(rows: &[Row], version: &str) -> BarChart {
     let group = |row: &Row| (row.case.name(), row.medians(|sample| sample.rate).to_vec());
+    // The page has the rates of single reads and writes in another section.
+    let is_mixed = |row: &&Row| !matches!(row.case, Case::Records(Mix::Get | Mix::Put, _));
     BarChart {
         title: "Requests per second, with three replicas".to_owned(),
         series: vec![Side::Stator.name().to_owned(), format!("PostgreSQL {version}")],
-        groups: rows.iter().map(group).collect(),
+        groups: rows.iter().filter(is_mixed).map(group).collect(),
     }
 }

@@ -16,32 +16,23 @@ use stator_tests::node_processes::root_key;
 
 use crate::network::far;
 
-// The labels of the deployments, which end the names of their rows.
-pub(crate) const THREE: &str = "three nodes";
-pub(crate) const SINGLE: &str = "one node";
-pub(crate) const DEV: &str = "one node in dev mode";
-pub(crate) const CACHED: &str = "a cache in front of one node";
-pub(crate) const REDIS: &str = "Redis";
-
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Endpoint {
-    pub(crate) label: String,
     pub(crate) url: String,
     pub(crate) address: SocketAddr,
     pub(crate) key: Option<Key>,
-    pub(crate) cache: bool,
     pub(crate) metrics: Option<String>,
     pub(crate) admin: Option<String>,
     pub(crate) process: u32,
 }
 
 impl Endpoint {
-    fn new(label: &str, port: u16, process: u32) -> Self {
+    fn new(port: u16, process: u32) -> Self {
         let address = loopback(port);
-        let (label, url) = (label.to_owned(), format!("http://{address}"));
-        Self { label, url, address, key: None, cache: false, metrics: None, admin: None, process }
+        let url = format!("http://{address}");
+        Self { url, address, key: None, metrics: None, admin: None, process }
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -60,7 +51,6 @@ impl Endpoint {
 
 /// All servers; they end when this is dropped.
 pub(crate) struct Servers {
-    pub(crate) redis: Option<SocketAddr>,
     endpoints: Vec<Endpoint>,
     bin: PathBuf,
     folder: PathBuf,
@@ -84,17 +74,6 @@ pub(crate) fn table(name: &str) -> Value {
 }
 
 impl Servers {
-    pub(crate) async fn start(bin: &Path, folder: &Path) -> Result<Self> {
-        let mut servers = Self::none(bin, folder)?;
-        servers.start_redis().await?;
-        let dev = servers.dev_node(DEV).await?;
-        let single = servers.cluster(SINGLE, 1).await?;
-        let three = servers.cluster(THREE, 3).await?;
-        let cached = servers.proxy(CACHED, &single).await?;
-        servers.endpoints.extend([dev, single, three, cached]);
-        Ok(servers)
-    }
-
     /// Ends all servers with SIGTERM. A node that is instrumented for profile-guided optimisation writes its counts only then.
     pub(crate) async fn stop(self) -> Result<()> {
         let children = self.children.into_inner();
@@ -111,18 +90,10 @@ impl Servers {
         tokio::time::timeout(STOP_LIMIT, all_end).await.context("a server does not end")?
     }
 
-    /// One node that verifies signatures, and nothing beside it.
-    pub(crate) async fn start_single(bin: &Path, folder: &Path) -> Result<Self> {
-        let mut servers = Self::none(bin, folder)?;
-        let single = servers.cluster(SINGLE, 1).await?;
-        servers.endpoints.push(single);
-        Ok(servers)
-    }
-
-    /// The same with any number of nodes.
+    /// A cluster whose nodes verify signatures, and nothing beside it.
     pub(crate) async fn start_plain(bin: &Path, folder: &Path, nodes: usize) -> Result<Self> {
         let mut servers = Self::none(bin, folder)?;
-        let plain = servers.cluster(if nodes == 1 { SINGLE } else { THREE }, nodes).await?;
+        let plain = servers.cluster(nodes).await?;
         servers.endpoints.push(plain);
         Ok(servers)
     }
@@ -135,7 +106,7 @@ impl Servers {
     ) -> Result<Self> {
         let mut servers = Self::none(bin, folder)?;
         let store = format!("--backup-store=file://{}", store.display());
-        let single = servers.cluster_with(SINGLE, 1, &[&store]).await?;
+        let single = servers.cluster_with(1, &[&store]).await?;
         servers.endpoints.push(single);
         Ok(servers)
     }
@@ -144,7 +115,6 @@ impl Servers {
         write_root_key(&folder.join("credentials.json"), &root_key().id, &root_key().secret)
             .context("cannot write credentials")?;
         Ok(Self {
-            redis: None,
             endpoints: Vec::new(),
             bin: bin.to_owned(),
             folder: folder.to_owned(),
@@ -156,14 +126,13 @@ impl Servers {
         &self.endpoints
     }
 
-    /// All endpoints but the caches.
-    pub(crate) fn stores(&self) -> impl Iterator<Item = &Endpoint> {
-        self.endpoints.iter().filter(|endpoint| !endpoint.cache)
+    /// Returns the folder of a node's storage engine.
+    pub(crate) fn engine_folder(&self, node: &Endpoint) -> PathBuf {
+        self.volume(node.address.port()).join("engine")
     }
 
-    /// Starts another node, which no row uses.
-    pub(crate) async fn fresh_node(&self) -> Result<Endpoint> {
-        self.dev_node("fresh").await
+    fn volume(&self, api_port: u16) -> PathBuf {
+        self.folder.join(format!("serve-{api_port}"))
     }
 
     fn spawn(&self, command: &mut Command) -> Result<u32> {
@@ -174,7 +143,7 @@ impl Servers {
         Ok(id)
     }
 
-    pub(crate) async fn start_redis(&mut self) -> Result<Option<Endpoint>> {
+    pub(crate) async fn start_redis(&self) -> Result<Option<Endpoint>> {
         if Command::new("redis-server").arg("--version").output().is_err() {
             return Ok(None);
         }
@@ -189,9 +158,8 @@ impl Servers {
             "--appendonly",
             "no",
         ]))?;
-        let endpoint = Endpoint::new(REDIS, port, process);
+        let endpoint = Endpoint::new(port, process);
         listening(endpoint.address).await?;
-        self.redis = Some(endpoint.address);
         Ok(Some(endpoint))
     }
 
@@ -210,7 +178,7 @@ impl Servers {
                     .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
                     .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]),
             )?;
-            members.push(Endpoint::new("etcd", *port, process));
+            members.push(Endpoint::new(*port, process));
         }
         let start = tokio::time::Instant::now();
         for member in &members {
@@ -242,26 +210,25 @@ impl Servers {
         Ok(format!("--tls-dir={}", self.folder.display()))
     }
 
-    async fn dev_node(&self, label: &str) -> Result<Endpoint> {
+    pub(crate) async fn dev_node(&self) -> Result<Endpoint> {
         let (api, ops) = (free_port(), free_port());
         let arguments = dev_arguments(&self.folder.join(format!("dev-{api}")), api, ops);
         let process = self.spawn(Command::new(self.bin.join("storage-node")).args(arguments))?;
-        self.endpoint(label, api, Some(ops), Some(root_key()), process).await
+        self.endpoint(api, Some(ops), Some(root_key()), process).await
     }
 
-    async fn cluster(&self, label: &str, count: usize) -> Result<Endpoint> {
-        self.cluster_with(label, count, &[]).await
+    async fn cluster(&self, count: usize) -> Result<Endpoint> {
+        self.cluster_with(count, &[]).await
     }
 
-    async fn cluster_with(&self, label: &str, count: usize, settings: &[&str]) -> Result<Endpoint> {
-        let nodes = self.nodes(label, count, settings, None).await?;
+    async fn cluster_with(&self, count: usize, settings: &[&str]) -> Result<Endpoint> {
+        let nodes = self.nodes(count, settings, None).await?;
         nodes.into_iter().next().context("a cluster without nodes")
     }
 
     /// Starts a cluster. `one_way` delays every message between its nodes.
     pub(crate) async fn nodes(
         &self,
-        label: &str,
         count: usize,
         settings: &[&str],
         one_way: Option<Duration>,
@@ -274,7 +241,7 @@ impl Servers {
         };
         let peers = members.iter().map(peer).collect::<Result<Vec<_>>>()?.join(",");
         let start = |member: &Member| {
-            let volume = self.folder.join(format!("serve-{}", member.api));
+            let volume = self.volume(member.api);
             self.spawn(
                 Command::new(self.bin.join("storage-node"))
                     .args(member.arguments(&volume, &self.folder.join("credentials.json"), &peers))
@@ -285,25 +252,17 @@ impl Servers {
         let processes = members.iter().map(start).collect::<Result<Vec<_>>>()?;
         let mut endpoints = Vec::new();
         for (Member { api, admin, ops, .. }, process) in members.into_iter().zip(processes) {
-            let node = self.endpoint(label, api, Some(ops), Some(root_key()), process).await?;
+            let node = self.endpoint(api, Some(ops), Some(root_key()), process).await?;
             endpoints.push(Endpoint { admin: Some(format!("http://127.0.0.1:{admin}")), ..node });
         }
         Ok(endpoints)
     }
 
-    pub(crate) async fn proxy(&self, label: &str, upstream: &Endpoint) -> Result<Endpoint> {
-        self.proxy_with(label, upstream, &[]).await
-    }
-
-    pub(crate) async fn proxy_with(
-        &self,
-        label: &str,
-        upstream: &Endpoint,
-        settings: &[&str],
-    ) -> Result<Endpoint> {
+    /// Starts one cache node in front of these storage nodes.
+    pub(crate) async fn proxy(&self, upstream: &[Endpoint], settings: &[&str]) -> Result<Endpoint> {
         let ports = [(); 3].map(|()| free_port());
-        let process = self.spawn(self.serve_cache(&upstream.url, ports).args(settings))?;
-        self.cache_endpoint(label, ports, process).await
+        let process = self.spawn(self.serve_cache(upstream, ports).args(settings))?;
+        self.cache_endpoint(ports, process).await
     }
 
     /// Starts three cache nodes whose first one is the primary, and a sidecar of the last one. The sidecar comes last.
@@ -312,29 +271,29 @@ impl Servers {
         upstream: &[Endpoint],
         settings: &[&str],
     ) -> Result<Vec<Endpoint>> {
-        let upstream = Vec::from_iter(upstream.iter().map(|node| &*node.url)).join(",");
         let [nodes @ .., sidecar] = [(); 4].map(|()| [(); 3].map(|()| free_port()));
         let peers = nodes.map(|[listen, peers, _]| format!("cache-{listen}=127.0.0.1:{peers}"));
         let mut processes = Vec::new();
         for ports @ [listen, ..] in nodes {
-            let mut command = self.serve_cache(&upstream, ports);
+            let mut command = self.serve_cache(upstream, ports);
             command.args(["--insecure-peers", "--peers", &peers.join(",")]).args(settings);
             processes.push(self.spawn(command.arg(format!("--node-name=cache-{listen}")))?);
         }
         let mut endpoints = Vec::new();
         for (ports, process) in nodes.into_iter().zip(processes) {
-            endpoints.push(self.cache_endpoint("cache node", ports, process).await?);
+            endpoints.push(self.cache_endpoint(ports, process).await?);
         }
         let mut command = self.cache_command("sidecar", sidecar);
         let process = self.spawn(command.args(["--cluster", &endpoints[2].url]))?;
-        endpoints.push(self.cache_endpoint("sidecar", sidecar, process).await?);
+        endpoints.push(self.cache_endpoint(sidecar, process).await?);
         Ok(endpoints)
     }
 
-    fn serve_cache(&self, upstream: &str, ports @ [listen, peers, _]: [u16; 3]) -> Command {
+    fn serve_cache(&self, upstream: &[Endpoint], ports @ [listen, peers, _]: [u16; 3]) -> Command {
+        let upstream = Vec::from_iter(upstream.iter().map(|node| &*node.url)).join(",");
         let mut command = self.cache_command("serve", ports);
         command
-            .args(["--upstream", upstream, "--credentials-file"])
+            .args(["--upstream", &upstream, "--credentials-file"])
             .arg(self.folder.join("credentials.json"))
             .arg("--data-dir")
             .arg(self.folder.join(format!("proxy-{listen}")))
@@ -353,26 +312,19 @@ impl Servers {
         command
     }
 
-    async fn cache_endpoint(
-        &self,
-        label: &str,
-        [listen, _, ops]: [u16; 3],
-        process: u32,
-    ) -> Result<Endpoint> {
-        let endpoint = self.endpoint(label, listen, Some(ops), Some(root_key()), process).await?;
-        Ok(Endpoint { cache: true, ..endpoint })
+    async fn cache_endpoint(&self, [listen, _, ops]: [u16; 3], process: u32) -> Result<Endpoint> {
+        self.endpoint(listen, Some(ops), Some(root_key()), process).await
     }
 
     async fn endpoint(
         &self,
-        label: &str,
         api: u16,
         ops: Option<u16>,
         key: Option<Key>,
         process: u32,
     ) -> Result<Endpoint> {
         let metrics = ops.map(|ops| format!("http://127.0.0.1:{ops}/metrics"));
-        let endpoint = Endpoint { key, metrics, ..Endpoint::new(label, api, process) };
+        let endpoint = Endpoint { key, metrics, ..Endpoint::new(api, process) };
         listening(endpoint.address).await?;
         endpoint.client().call_until_ok("ListTables", &json!({}), START_LIMIT).await?;
         Ok(endpoint)

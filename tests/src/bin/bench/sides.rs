@@ -1,4 +1,4 @@
-//! The sides of the comparison with etcd and Redis: their servers and their requests.
+//! The sides of the comparison with etcd: their servers and their requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use serde_json::json;
 use stator_tests::client::Client;
-use stator_tests::load::{Connection, Load, Parser, dax, etcd, http, resp};
+use stator_tests::load::{Connection, Load, Parser, etcd, http};
 use stator_tests::node_processes::root_key;
 use tempfile::TempDir;
 
@@ -37,9 +37,6 @@ pub(crate) enum Side {
     Full,
     Tls,
     Guarded,
-    Single,
-    Redis,
-    Cache,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -47,12 +44,9 @@ pub(crate) enum Operation {
     Write,
     StrongRead,
     Get,
-    NativeGet,
     Transaction,
     /// A BatchWriteItem of [`BATCH_ITEMS`] small items.
     Batch,
-    /// A PutItem that is verified and parsed, and then refused for a wrong parameter.
-    Parse,
 }
 
 pub(crate) struct Deployment {
@@ -84,9 +78,6 @@ impl Side {
             Self::Nine => "nine nodes",
             Self::Tls => "TLS",
             Self::Guarded => "guarded",
-            Self::Single => "one node",
-            Self::Redis => "Redis",
-            Self::Cache => "cache",
         }
     }
 }
@@ -97,10 +88,8 @@ impl Operation {
             Self::Write => "write",
             Self::StrongRead => "strong read",
             Self::Get => "get",
-            Self::NativeGet => "native get",
             Self::Transaction => "transaction",
             Self::Batch => "batch item",
-            Self::Parse => "parse",
         }
     }
 
@@ -111,36 +100,29 @@ impl Operation {
 }
 
 impl Deployment {
-    /// Starts the servers and writes every key. `None` if the side needs Redis or `dax-proxy`, and it is missing.
-    pub(crate) async fn start(side: Side, options: &Options, etcd: &Path) -> Result<Option<Self>> {
+    /// Starts the servers and writes every key.
+    pub(crate) async fn start(side: Side, options: &Options, etcd: &Path) -> Result<Self> {
         let baseline = options.baseline_dir.as_ref().filter(|_| side == Side::Baseline);
         let (bin, folder) = (baseline.unwrap_or(&options.bin_dir), tempfile::tempdir()?);
-        let (mut servers, label) = (Servers::none(bin, folder.path())?, side.name());
+        let servers = Servers::none(bin, folder.path())?;
         let mut endpoints = match side {
             Side::Etcd => servers.etcd(etcd).await?,
             Side::Full => {
                 let store = folder.path().join("backups");
                 std::fs::create_dir(&store)?;
                 servers
-                    .nodes(label, 3, &[&format!("--backup-store=file://{}", store.display())], None)
+                    .nodes(3, &[&format!("--backup-store=file://{}", store.display())], None)
                     .await?
             }
-            Side::Redis => Vec::from_iter(servers.start_redis().await?),
-            Side::Cache if !bin.join("dax-proxy").exists() => Vec::new(),
-            Side::Single | Side::Cache => servers.nodes(label, 1, &[], None).await?,
-            Side::Plain | Side::Baseline | Side::TenTables => {
-                servers.nodes(label, 3, &[], None).await?
-            }
-            Side::Nine => servers.nodes(label, 9, &["--partition-window-seconds=2"], None).await?,
-            Side::Tls => servers.nodes(label, 3, &[&servers.tls_flag()?], None).await?,
+            Side::Plain | Side::Baseline | Side::TenTables => servers.nodes(3, &[], None).await?,
+            Side::Nine => servers.nodes(9, &["--partition-window-seconds=2"], None).await?,
+            Side::Tls => servers.nodes(3, &[&servers.tls_flag()?], None).await?,
             Side::Guarded => {
-                servers
-                    .nodes(label, 3, &[&servers.tls_flag()?, &servers.master_key_flag()?], None)
-                    .await?
+                servers.nodes(3, &[&servers.tls_flag()?, &servers.master_key_flag()?], None).await?
             }
         };
-        let Some(admin) = endpoints.first().map(Endpoint::client) else { return Ok(None) };
-        if !matches!(side, Side::Etcd | Side::Redis) {
+        if side != Side::Etcd {
+            let admin = endpoints[0].client();
             create_table(&admin, side).await?;
             let key = if side == Side::Guarded {
                 user_with_ten_policies(&admin).await?
@@ -153,23 +135,16 @@ impl Deployment {
                 endpoint.client().call_until_ok("PutItem", &put, START_LIMIT).await?;
             }
         }
-        let mut processes: Vec<_> = endpoints.iter().map(|endpoint| endpoint.process).collect();
-        if side == Side::Cache {
-            endpoints = vec![servers.proxy(label, &endpoints[0]).await?];
-            processes.push(endpoints[0].process);
-        }
+        let processes: Vec<_> = endpoints.iter().map(|endpoint| endpoint.process).collect();
         let mut deployment =
             Self { side, endpoints, processes, serial: 0, _servers: servers, _folder: folder };
-        deployment.touch_every_key(Operation::Write).await?;
-        if side == Side::Cache {
-            deployment.touch_every_key(Operation::NativeGet).await?;
-        }
+        deployment.write_every_key().await?;
         if side == Side::Nine {
             let loads = deployment.loads(Operation::Write, CONNECTIONS_MAX, SETTLED_AFTER)?;
             std::thread::scope(|scope| scope.spawn(|| Load::run_together(loads)).join())
                 .map_err(|_| anyhow!("the load has panicked"))??;
         }
-        Ok(Some(deployment))
+        Ok(deployment)
     }
 
     pub(crate) fn nodes(&self) -> usize {
@@ -200,10 +175,7 @@ impl Deployment {
         let (opening, parser): (Bytes, Parser) = match (self.side, operation) {
             (Side::Etcd, Operation::Write) => (etcd::OPENING.into(), etcd::parse_put),
             (Side::Etcd, _) => (etcd::OPENING.into(), etcd::parse_range),
-            (Side::Redis, _) => (Bytes::new(), resp::parse),
-            (_, Operation::NativeGet) => (dax::opening(&root_key(), "us-east-1"), dax::parse),
             (_, Operation::Get | Operation::StrongRead) => (Bytes::new(), http::parse_item),
-            (_, Operation::Parse) => (Bytes::new(), http::parse_invalid),
             (_, Operation::Batch) => (Bytes::new(), http::parse_batch),
             (_, Operation::Write | Operation::Transaction) => (Bytes::new(), http::parse),
         };
@@ -233,8 +205,6 @@ impl Deployment {
         let (target, body) = match (self.side, operation) {
             (Side::Etcd, Operation::Write) => return Ok(etcd::put(&name, &value)),
             (Side::Etcd, _) => return Ok(etcd::range(&name)),
-            (Side::Redis, Operation::Write) => return Ok(resp::set(&name, value.as_bytes())),
-            (Side::Redis, _) => return Ok(resp::get(&name)),
             (_, Operation::Batch) => {
                 let put = |at| {
                     let (name, value) = (format!("{name}-{at}"), value.get(..BATCH_VALUE_BYTES));
@@ -243,13 +213,7 @@ impl Deployment {
                 let puts: Vec<_> = (0..BATCH_ITEMS).map(put).collect();
                 ("BatchWriteItem", json!({"RequestItems": {"bench": puts}}))
             }
-            (_, Operation::NativeGet) => return Ok(dax::get("bench", &name, "0")),
             (_, Operation::Write) => ("PutItem", put(&name)),
-            (_, Operation::Parse) => {
-                let mut put = put(&name);
-                put["ReturnValues"] = json!("WRONG");
-                ("PutItem", put)
-            }
             (_, Operation::Transaction) => {
                 let puts = json!([{"Put": put(&name)}, {"Put": put(&format!("{name}-second"))}]);
                 ("TransactWriteItems", json!({"TransactItems": puts}))
@@ -264,8 +228,8 @@ impl Deployment {
         http::request(url, key.as_ref(), target, &body)
     }
 
-    async fn touch_every_key(&mut self, operation: Operation) -> Result<()> {
-        let loads = self.loads(operation, CONNECTIONS_MAX, Duration::ZERO)?;
+    async fn write_every_key(&mut self) -> Result<()> {
+        let loads = self.loads(Operation::Write, CONNECTIONS_MAX, Duration::ZERO)?;
         let calls = try_join_all(loads.iter().map(|load| async move {
             let mut connection = Connection::open(load.address, &load.opening, load.parser).await?;
             for request in load.requests.iter().take(KEYS_EACH) {

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 use crate::arrivals::{Arrivals, Outcome, wait};
 use crate::backup::{TABLE, back_up};
-use crate::scale::large_item as item;
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE};
-use crate::{Options, machine, scale};
+use crate::large_table::large_item as item;
+use crate::servers::{Endpoint, START_LIMIT, Servers};
+use crate::{Options, large_table, machine};
 
 /// Half are writes of new items, and half are strong reads.
 const RATE: f64 = 1_400.0;
@@ -65,14 +65,14 @@ fn stator(runtime: &Runtime, options: &Options) -> Result<(Outcome, Outcome)> {
     let (folder, store) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let servers = Servers::none(&options.bin_dir, folder.path())?;
     let flag = format!("--backup-store=file://{}", store.path().display());
-    let nodes = runtime.block_on(servers.nodes(THREE, 3, &[&flag], None))?;
-    runtime.block_on(scale::load(&nodes[0], TABLE, ITEMS, item))?;
+    let nodes = runtime.block_on(servers.nodes(3, &[&flag], None))?;
+    runtime.block_on(large_table::load(&nodes[0], TABLE, ITEMS, item))?;
     let request = |kind, node: &Endpoint| {
         let (operation, body) = match (kind, number_for(kind)) {
             (0, number) => ("PutItem", json!({"TableName": TABLE, "Item": item(number)})),
             (_, number) => (
                 "GetItem",
-                json!({"TableName": TABLE, "Key": scale::key(number), "ConsistentRead": true}),
+                json!({"TableName": TABLE, "Key": large_table::key(number), "ConsistentRead": true}),
             ),
         };
         http::request(&node.url, node.key.as_ref(), operation, &body)
@@ -103,7 +103,7 @@ fn of_etcd(runtime: &Runtime, options: &Options, program: &Path) -> Result<Outco
     let nodes = runtime.block_on(servers.etcd(program))?;
     let put = |number| {
         etcd::put(
-            &scale::key(number).to_string(),
+            &large_table::key(number).to_string(),
             item(number)["value"]["S"].as_str().unwrap_or_default(),
         )
     };
@@ -117,7 +117,7 @@ fn of_etcd(runtime: &Runtime, options: &Options, program: &Path) -> Result<Outco
     })?;
     let request = |kind, _: &Endpoint| -> Result<Bytes> {
         let number = number_for(kind);
-        Ok(if kind == 0 { put(number) } else { etcd::range(&scale::key(number).to_string()) })
+        Ok(if kind == 0 { put(number) } else { etcd::range(&large_table::key(number).to_string()) })
     };
     let arrivals = Arrivals {
         nodes: &nodes,

@@ -19,9 +19,9 @@ use tokio::time::Instant;
 
 use crate::arrivals::{Arrivals, wait};
 use crate::backup::{TABLE, recover, until};
-use crate::scale::large_item as item;
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE};
-use crate::{Options, machine, scale};
+use crate::large_table::large_item as item;
+use crate::servers::{Endpoint, START_LIMIT, Servers};
+use crate::{Options, large_table, machine};
 
 /// The application's requests a second. Half are writes, and half are strong reads.
 const RATE: f64 = 1_000.0;
@@ -46,7 +46,7 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
     let store = tempfile::tempdir()?;
     let servers = Servers::none(&options.bin_dir, folder.path())?;
     let flag = format!("--backup-store=file://{}", store.path().display());
-    let nodes = runtime.block_on(servers.nodes(THREE, 3, &[&flag], None))?;
+    let nodes = runtime.block_on(servers.nodes(3, &[&flag], None))?;
     let client = nodes[0].client();
     let before_script = runtime.block_on(prepare(&nodes[0], items))?;
     let arrivals = Arrivals {
@@ -88,11 +88,11 @@ pub(crate) fn run(runtime: &Runtime, options: &Options, items: u64) -> Result<()
 async fn prepare(node: &Endpoint, items: u64) -> Result<u64> {
     let client = node.client();
     let began = Instant::now();
-    scale::load(node, TABLE, items, item).await?;
+    large_table::load(node, TABLE, items, item).await?;
     eprintln!("{:.0?}: the items are written", began.elapsed());
     recover(&client).await?;
     eprintln!("{:.0?}: the items are copied", began.elapsed());
-    scale::put_all(node, TABLE, items, item).await?;
+    large_table::put_all(node, TABLE, items, item).await?;
     eprintln!("{:.0?}: the items are changed", began.elapsed());
     tokio::time::sleep(SETTLING).await;
     let before_script = unix_millis(SystemWallClock.now()) / 1_000;
@@ -100,7 +100,7 @@ async fn prepare(node: &Endpoint, items: u64) -> Result<u64> {
     let ruin = async |number| {
         let update = json!({
             "TableName": TABLE,
-            "Key": scale::key(number * RUINED_ONE_IN),
+            "Key": large_table::key(number * RUINED_ONE_IN),
             "AttributeUpdates": {"ruined": {"Value": {"BOOL": true}}},
         });
         client.call_until_ok("UpdateItem", &update, START_LIMIT).await.map(drop)
@@ -118,7 +118,7 @@ fn request(kind: usize, node: &Endpoint, items: u64) -> Result<Bytes> {
         0 => ("PutItem", json!({"TableName": TABLE, "Item": item(number)})),
         _ => (
             "GetItem",
-            json!({"TableName": TABLE, "Key": scale::key(number), "ConsistentRead": true}),
+            json!({"TableName": TABLE, "Key": large_table::key(number), "ConsistentRead": true}),
         ),
     };
     http::request(&node.url, node.key.as_ref(), operation, &body)

@@ -21,7 +21,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     for workload in workloads {
         let folder = tempfile::tempdir().context("no temporary folder")?;
         let servers = Servers::start_plain(&options.bin_dir, folder.path(), 3).await?;
-        let nodes = Nodes::new(servers.stores().map(Endpoint::client).collect());
+        let nodes = Nodes::new(servers.all().iter().map(Endpoint::client).collect());
         for clients in [1, CONNECTIONS_MAX] {
             let figures = measure(&nodes, settings(workload, clients), options).await?;
             println!("| {} | {clients} | {figures} |", workload.name());

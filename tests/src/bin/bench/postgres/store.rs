@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cases::{Case, WARM_UP};
 use super::{Sample, records};
-use crate::servers::{Endpoint, START_LIMIT, Servers, THREE};
+use crate::servers::{Endpoint, START_LIMIT, Servers};
 use crate::{CONNECTIONS_MAX, machine, workloads};
 
 /// No session should expire during a run, because nothing would delete it on PostgreSQL.
@@ -29,7 +29,7 @@ impl Store {
     pub(super) async fn start(bin: &Path) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let servers = Servers::none(bin, folder.path())?;
-        let endpoints = servers.nodes(THREE, 3, &[], None).await?;
+        let endpoints = servers.nodes(3, &[], None).await?;
         Ok(Self { endpoints, _servers: servers, _folder: folder })
     }
 
