@@ -3,10 +3,10 @@
 import itertools
 import sys
 import time
-from typing import Any
 
 import botocore.session
 from amazondax import AmazonDaxClient
+from botocore.client import BaseClient
 
 TABLE = "bench"
 REGION = "us-east-1"
@@ -14,12 +14,12 @@ KEYS = 100
 FILLING = "x" * 956
 
 
-def get(client: Any, number: int) -> None:
+def get(client: BaseClient, number: int) -> None:
     key = {"pk": {"S": f"read-{number % KEYS}"}, "sk": {"S": "0"}}
     assert "Item" in client.get_item(TableName=TABLE, Key=key), "an item is missing"
 
 
-def put(client: Any, number: int) -> None:
+def put(client: BaseClient, number: int) -> None:
     item = {"pk": {"S": f"written-{number % KEYS}"}, "sk": {"S": "0"}, "value": {"S": f"{number}{FILLING}"}}
     client.put_item(TableName=TABLE, Item=item)
 
