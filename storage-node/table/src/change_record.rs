@@ -1,4 +1,4 @@
-//! The record of one change that all readers of changes share since format level 2 (ADR 0024). So far only the archive reads it.
+//! The record of one change, as the archive reads it (ADR 0025).
 //!
 //! ```text
 //! bytes  field

@@ -1,8 +1,7 @@
 //! What a change of an item writes for its readers. Pure.
 //!
 //! The entries of local indexes change in the same log entry. A global index, the stream and the archive get a record each in the
-//! change log ([`crate::change_log`]). Later, all of them are to share the record that the archive reads ([`ChangeRecord`], ADR
-//! 0024).
+//! change log ([`crate::change_log`]). That of the archive is a [`ChangeRecord`].
 
 use bytes::Bytes;
 use stator_model::capacity::write_units;
