@@ -117,11 +117,11 @@ impl Proxy {
             return refusal.into();
         }
         let members = Members::parse(&call.body).ok();
-        let place = match self.place_for_write(&call, members.as_ref()).await {
-            Ok(place) => place,
+        let permit = match self.permit_for_write(&call, members.as_ref()).await {
+            Ok(permit) => permit,
             Err(refusal) => return refusal.into(),
         };
-        place.end_with(match self.mode.cluster() {
+        permit.end_with(match self.mode.cluster() {
             Some(cluster) => self.write_in_cluster(cluster, &call, members).await,
             None => self.execute(&call, members).await,
         })
@@ -181,13 +181,13 @@ impl Proxy {
     }
 
     async fn pass_within(&self, call: &Call, memory: AnswerMemory<'_>) -> Answer {
-        let place = match self.place(call, Need::Pass).await {
-            Ok(place) => place,
+        let permit = match self.permit(call, Need::Pass).await {
+            Ok(permit) => permit,
             Err(refusal) => return refusal.into(),
         };
         let Call { sender, operation, body, invocation, .. } = call;
         let sent = self.upstream.call_named(sender, *operation, body.clone(), *invocation, memory);
-        place.end_with(match sent.await {
+        permit.end_with(match sent.await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
         })
@@ -202,13 +202,13 @@ impl Proxy {
         memory: &Reservation,
         received: Instant,
     ) -> Answer {
-        let place = match self.place_for_unread(operation, received).await {
-            Ok(place) => place,
+        let permit = match self.permit_for_unread(operation, received).await {
+            Ok(permit) => permit,
             Err(refusal) => return refusal.into(),
         };
         self.metrics.passed_signed.inc();
         let sent = self.upstream.pass_as_signed(parts, body, answer_memory(operation, memory));
-        place.end_with(match sent.await {
+        permit.end_with(match sent.await {
             Ok(answered) => Answer::passed(answered, CacheOutcome::Bypass),
             Err(error) => error.into(),
         })

@@ -15,10 +15,10 @@ mod disruption;
 mod encryption;
 pub mod global_table;
 mod guests;
-mod lanes;
 mod lineage;
 pub mod migration;
 mod placement;
+mod queues;
 mod replacement;
 mod replication;
 mod report;
@@ -69,7 +69,7 @@ use crate::{
     plan::{self, Health},
 };
 
-use self::{lanes::Scheduler, report::Reported};
+use self::{queues::Scheduler, report::Reported};
 
 pub use context::Context;
 pub use scope::Scope;
@@ -337,17 +337,17 @@ fn run<K, F>(
         let (namespace, name) = (meta.namespace.as_deref(), meta.name.as_deref());
         format!("{kind}/{}/{}", namespace.unwrap_or_default(), name.unwrap_or_default())
     };
-    let (lanes, reconcile, token) =
+    let (queues, reconcile, token) =
         (Arc::new(Scheduler::new()), Arc::new(reconcile), tasks.token());
     let stream = controller.graceful_shutdown_on(tasks.token().cancelled_owned()).run(
         move |object, context| {
             let metrics = context.metrics.clone();
             let key = key_of(&object);
             let context_after = Arc::clone(&context);
-            let (lanes, reconcile, token) = (Arc::clone(&lanes), Arc::clone(&reconcile), token.clone());
-            let lane = lanes::lane_of(&object);
+            let (queues, reconcile, token) = (Arc::clone(&queues), Arc::clone(&reconcile), token.clone());
+            let queue = queues::queue_of(&object);
             async move {
-                let Some(_slot) = token.run_until_cancelled(lanes.enter(lane)).await else {
+                let Some(_permit) = token.run_until_cancelled(queues.enter(queue)).await else {
                     return Ok(Action::await_change());
                 };
                 let start = tokio::time::Instant::now();

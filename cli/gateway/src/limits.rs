@@ -60,10 +60,10 @@ impl Limits {
         work: Pin<&mut impl Future<Output = Result<Response, Problem>>>,
     ) -> Result<Response, Problem> {
         let request =
-            Request { lane: 0, key: None, caller: id_of(subject), size_bytes: 0, origin: None };
-        let ticket = self.requests.admit(request, ADMISSION_TIMEOUT).await.map_err(|_| busy())?;
+            Request { flow: 0, key: None, caller: id_of(subject), size_bytes: 0, origin: None };
+        let permit = self.requests.admit(request, ADMISSION_TIMEOUT).await.map_err(|_| busy())?;
         let result = work.await;
-        ticket.end(result.as_ref().map_or_else(|problem| problem.outcome, |_| Outcome::Answered));
+        permit.end(result.as_ref().map_or_else(|problem| problem.outcome, |_| Outcome::Answered));
         result
     }
 

@@ -14,13 +14,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::doubts::{Doubted, Doubts};
 use super::entry::CachedItem;
 use super::hits_until::HitsUntil;
 use super::index_shapes::{Added, IndexShapes};
 use super::key::{CacheKey, TableId};
 use super::lifetimes::Lifetimes;
 use super::page_scope::{PageScope, Partition, PartitionWrites};
+use super::unknown_writes::{Doubted, UnknownWrites};
 use super::write_count::WriteCount;
 
 /// Tables remembered. With more of them, tables without a handle are forgotten. No generation is given twice, so this
@@ -56,7 +56,7 @@ struct TableState {
 #[derive(Debug, Default)]
 struct Shared {
     partitions: PartitionWrites,
-    doubts: Doubts,
+    unknown_writes: UnknownWrites,
     /// Whether the change feed reports every change of every table (ADR 0104).
     is_fed: AtomicBool,
 }
@@ -170,7 +170,7 @@ impl TableHandle {
         if self.is_fed() {
             return;
         }
-        let add = |subject| self.state.shared.doubts.add(self.id, subject, period, now);
+        let add = |subject| self.state.shared.unknown_writes.add(self.id, subject, period, now);
         let Some(key) = key else { return add(Doubted::Table) };
         add(Doubted::Item(key));
         add(Doubted::SomeItem);
@@ -179,7 +179,7 @@ impl TableHandle {
 
     /// Whether a write of unknown outcome may still change the item of `key`.
     pub fn is_doubted(&self, key: &CacheKey, now: Instant) -> bool {
-        self.state.shared.doubts.has(self.id, Doubted::Item(key), now)
+        self.state.shared.unknown_writes.has(self.id, Doubted::Item(key), now)
     }
 
     /// Whether a write of unknown outcome may still change a page of this scope.
@@ -189,7 +189,7 @@ impl TableHandle {
             PageScope::Partition(partition) => Doubted::Partition(partition),
             PageScope::Table | PageScope::Index(..) | PageScope::Unreported => Doubted::SomeItem,
         };
-        self.state.shared.doubts.has(self.id, subject, now)
+        self.state.shared.unknown_writes.has(self.id, subject, now)
     }
 
     /// Whether the index is known to be a global one.

@@ -38,7 +38,6 @@
 
 #![expect(missing_docs, reason = "only the other crates of the cache use these items")]
 
-mod doubts;
 pub mod entry;
 pub mod fences;
 pub mod generations;
@@ -50,6 +49,7 @@ pub mod lifetimes;
 pub mod page_scope;
 pub mod query_cache;
 pub mod store;
+mod unknown_writes;
 mod write_count;
 
 #[cfg(any(test, feature = "testing"))]

@@ -105,8 +105,8 @@ impl HttpService {
         body: Incoming,
     ) -> Response<Full<Bytes>> {
         let Clients { front, memory, .. } = &*self.clients;
-        let place = match self.clients.proxy.place_for_any("other services").await {
-            Ok(place) => place,
+        let permit = match self.clients.proxy.permit_for_any("other services").await {
+            Ok(permit) => permit,
             Err(refusal) => return front.refuse_other(protocol, &refusal),
         };
         let memory = memory.reservation();
@@ -117,7 +117,7 @@ impl HttpService {
             }
             OtherCall::Refused(response) => response,
         };
-        place.end(Outcome::Answered);
+        permit.end(Outcome::Answered);
         response
     }
 

@@ -433,18 +433,18 @@ impl NativeService {
         let proxy = &self.clients.proxy;
         let operation =
             method.operation().inspect(|operation| proxy.metrics.count_request(*operation));
-        let place = match operation {
-            Some(operation) => match proxy.place_for_unread(operation, Instant::now()).await {
-                Ok(place) => Some(place),
+        let permit = match operation {
+            Some(operation) => match proxy.permit_for_unread(operation, Instant::now()).await {
+                Ok(permit) => Some(permit),
                 Err(refusal) => return self.refusal(&refusal.into()),
             },
             None => None,
         };
         proxy.metrics.passed_signed.inc();
         let answer = relay.ask(&proxy.upstream, method, request, memory).await;
-        if let Some(place) = place {
+        if let Some(permit) = permit {
             let failed = |error: &UpstreamError| Outcome::of_error(&(*error).into());
-            place.end(answer.as_ref().map_or_else(failed, |_| Outcome::Answered));
+            permit.end(answer.as_ref().map_or_else(failed, |_| Outcome::Answered));
         }
         match answer {
             Ok(answer) if method == Method::Endpoints && answer.first() == Some(&NO_ERROR) => {

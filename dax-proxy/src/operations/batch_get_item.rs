@@ -58,14 +58,14 @@ impl Proxy {
             _ => return Ok(Read::Passed(self.pass(call).await)),
         };
         self.look_up(&mut request, now);
-        let place = match outcome(&request) {
+        let permit = match outcome(&request) {
             CacheOutcome::Hit => None,
-            _ => Some(self.place(call, Need::Fill).await?),
+            _ => Some(self.permit(call, Need::Fill).await?),
         };
         let fetched = self.fill(&call.sender.filling(), &mut request, now, &call.memory).await;
         let found = fetched.map(|fetched| Read::Found(found(request, fetched)));
-        match place {
-            Some(place) => place.end_with_result(found),
+        match permit {
+            Some(permit) => permit.end_with_result(found),
             None => found,
         }
     }

@@ -40,9 +40,9 @@ impl Proxy {
         // The upstream may have taken longer to describe the table than the right to serve hits lasts.
         let now = Instant::now();
         if !self.mode.may_hit(now) {
-            let place = self.place(call, Need::Fill).await?;
+            let permit = self.permit(call, Need::Fill).await?;
             let (result, ..) = self.fetch_item(&entry, call).await;
-            return place
+            return permit
                 .end_with_result(self.fetched(entry, result, CacheOutcome::Bypass))
                 .map(Read::Found);
         }
@@ -50,10 +50,10 @@ impl Proxy {
             self.count_items(&entry.table, [&item], 0);
             return Ok(Read::Found(found(entry.table, item, CacheOutcome::Hit)));
         }
-        let place = self.place(call, Need::Fill).await?;
+        let permit = self.permit(call, Need::Fill).await?;
         self.count_items(&entry.table, [], 1);
         let result = self.fill_item(&entry, call).await;
-        place.end_with_result(self.fetched(entry, result, CacheOutcome::Miss)).map(Read::Found)
+        permit.end_with_result(self.fetched(entry, result, CacheOutcome::Miss)).map(Read::Found)
     }
 
     /// Finds a replica's item in the cache or the upstream. `None`: the request names no item.

@@ -1,10 +1,10 @@
-//! Admits the requests that wait for the upstream (ADR 0066). A hit takes no place, so an upstream that hangs cannot stop hits.
+//! Admits the requests that wait for the upstream (ADR 0066). A hit takes no permit, so an upstream that hangs cannot stop hits.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_access::Identity;
-use stator_admission::{Admission, AdmissionMetrics, Outcome, Request, Ticket, id_of};
+use stator_admission::{Admission, AdmissionMetrics, Outcome, Permit, Request, id_of};
 use stator_dax_codec::wire::Members;
 use stator_dax_upstream::Sender;
 use stator_dax_upstream::answer::{Answer, Refusal, throttled};
@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Transactions whose items are read again at once, up to 100 items of 400 KB each.
 const REFRESHES_MAX: usize = 8;
 
-/// The places for each kind of work that waits for the upstream.
+/// The permits for each kind of work that waits for the upstream.
 pub(crate) struct Limits {
     /// One for each request of this node's clients.
     requests: Admission,
@@ -48,7 +48,7 @@ impl Limits {
     }
 }
 
-/// Why a request needs the upstream. A request may hold a place for a write while it takes one to pass, so their lanes must differ.
+/// Why a request needs the upstream. A request may hold a permit for a write while it takes one to pass, so their flows must differ.
 #[derive(Clone, Copy, Hash)]
 pub(super) enum Need {
     Write,
@@ -58,10 +58,10 @@ pub(super) enum Need {
 
 /// The right to wait for the upstream. Dropping it without [`UpstreamPermit::end`] means that the client has gone.
 #[must_use]
-pub(crate) struct UpstreamPermit(Ticket);
+pub(crate) struct UpstreamPermit(Permit);
 
 impl UpstreamPermit {
-    /// Frees the place, and returns the request's `answer`.
+    /// Releases the permit, and returns the request's `answer`.
     pub(super) fn end_with(self, answer: Answer) -> Answer {
         self.end(outcome_of(&answer));
         answer
@@ -103,7 +103,7 @@ fn request_of(call: &Call, members: Option<&Members<'_>>, need: Need) -> Request
         Sender::Pod { .. } | Sender::Itself => "",
     };
     Request {
-        lane: id_of((need, call.operation.as_str(), table)),
+        flow: id_of((need, call.operation.as_str(), table)),
         key: member("Key").filter(|_| matches!(need, Need::Write)).map(id_of),
         caller: id_of(caller),
         size_bytes: 0,
@@ -112,19 +112,19 @@ fn request_of(call: &Call, members: Option<&Members<'_>>, need: Need) -> Request
 }
 
 impl Proxy {
-    /// Waits for a place for a client's request that is about to wait for the upstream.
+    /// Waits for a permit for a client's request that is about to wait for the upstream.
     ///
     /// # Errors
-    /// `ThrottlingException`, at once if all places are taken.
+    /// `ThrottlingException`, at once if all permits are taken.
     #[boxed]
-    pub(super) async fn place(&self, call: &Call, need: Need) -> Result<UpstreamPermit, ApiError> {
+    pub(super) async fn permit(&self, call: &Call, need: Need) -> Result<UpstreamPermit, ApiError> {
         let request = request_of(call, Members::parse(&call.body).ok().as_ref(), need);
         self.admit(request).await
     }
 
-    /// As [`Self::place`], for a write whose body has been cut into `members`.
+    /// As [`Self::permit`], for a write whose body has been cut into `members`.
     #[boxed]
-    pub(super) async fn place_for_write(
+    pub(super) async fn permit_for_write(
         &self,
         call: &Call,
         members: Option<&Members<'_>>,
@@ -132,27 +132,27 @@ impl Proxy {
         self.admit(request_of(call, members, Need::Write)).await
     }
 
-    /// As [`Self::place`], for a request whose table and caller the cache does not know. Those of one `kind` share a lane.
+    /// As [`Self::permit`], for a request whose table and caller the cache does not know. Those of one `kind` share a flow.
     #[boxed]
-    pub(crate) async fn place_for_any(&self, kind: &str) -> Result<UpstreamPermit, ApiError> {
-        self.admit(Request { lane: id_of(kind), key: None, caller: 0, size_bytes: 0, origin: None })
+    pub(crate) async fn permit_for_any(&self, kind: &str) -> Result<UpstreamPermit, ApiError> {
+        self.admit(Request { flow: id_of(kind), key: None, caller: 0, size_bytes: 0, origin: None })
             .await
     }
 
-    /// As [`Self::place`], for a request that a sidecar passes on without reading it.
-    pub(crate) async fn place_for_unread(
+    /// As [`Self::permit`], for a request that a sidecar passes on without reading it.
+    pub(crate) async fn permit_for_unread(
         &self,
         operation: Operation,
         received: Instant,
     ) -> Result<UpstreamPermit, ApiError> {
-        let place = self.place_for_any(operation.as_str()).await?;
+        let permit = self.permit_for_any(operation.as_str()).await?;
         if Handling::of(operation).writes()
             && let Err(refusal) = self.check_not_delayed(received)
         {
-            place.end(Outcome::Rejected);
+            permit.end(Outcome::Rejected);
             return Err(refusal);
         }
-        Ok(place)
+        Ok(permit)
     }
 
     async fn admit(&self, request: Request) -> Result<UpstreamPermit, ApiError> {

@@ -85,9 +85,9 @@ impl Proxy {
             self.metrics.page_miss(call.operation);
             in_use.counters.page_misses.inc();
         }
-        let place = self.place(call, Need::Fill).await?;
+        let permit = self.permit(call, Need::Fill).await?;
         let miss = Miss { call, asked, table: &table, entry };
-        place.end_with_result(Box::pin(self.fill_page(&miss)).await)
+        permit.end_with_result(Box::pin(self.fill_page(&miss)).await)
     }
 
     /// Fetches a page and stores it, or waits for the request that already does. The request that fetches it gets the

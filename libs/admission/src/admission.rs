@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 use stator_model::error::Wait;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::lanes::{Accepted, Lanes, Phase};
+use crate::flows::{Accepted, Flows, Phase};
 use crate::queue::Id;
 use crate::{Limits, Outcome, Refusal, Request};
 
@@ -31,7 +31,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct State {
-    lanes: Lanes,
+    flows: Flows,
     wakers: BTreeMap<Id, Waker>,
 }
 
@@ -43,10 +43,10 @@ pub struct AdmissionMetrics {
     abandoned: Counter,
 }
 
-/// The right to run a request. Dropping it without [`Ticket::end`] means that the client has gone.
+/// The right to run a request. Dropping it without [`Permit::end`] means that the client has gone.
 #[derive(Debug)]
 #[must_use]
-pub struct Ticket {
+pub struct Permit {
     admission: Admission,
     accepted: Accepted,
     waited: Duration,
@@ -78,7 +78,7 @@ impl Admission {
     /// Returns an admission control without requests.
     #[must_use]
     pub fn new(limits: Limits, metrics: AdmissionMetrics) -> Self {
-        let state = Mutex::new(State { lanes: Lanes::new(limits), wakers: BTreeMap::new() });
+        let state = Mutex::new(State { flows: Flows::new(limits), wakers: BTreeMap::new() });
         Self(Arc::new(Shared { state, metrics }))
     }
 
@@ -89,9 +89,9 @@ impl Admission {
     ///
     /// # Cancel safety
     /// Dropping the future gives up the place in the queue, and means that the client has gone.
-    pub async fn admit(&self, request: Request, wait_max: Duration) -> Result<Ticket, Refusal> {
+    pub async fn admit(&self, request: Request, wait_max: Duration) -> Result<Permit, Refusal> {
         let admitted = match self.arrive(request) {
-            Ok(ticket) if !ticket.accepted.is_running => Box::pin(ticket.wait(wait_max)).await,
+            Ok(permit) if !permit.accepted.is_running => Box::pin(permit.wait(wait_max)).await,
             decided => decided,
         };
         if admitted.is_err() {
@@ -103,32 +103,32 @@ impl Admission {
     /// Whether there are so many refusals that they are delayed. Only then is [`Self::screen`] worth its call.
     #[must_use]
     pub fn is_flooded(&self) -> bool {
-        self.0.state.lock().lanes.is_flooded(Instant::now())
+        self.0.state.lock().flows.is_flooded(Instant::now())
     }
 
     /// Returns at once if a request of `origin` is to be examined, and then passed to [`Self::admit`].
     ///
     /// # Errors
-    /// [`Refusal::Overloaded`] if the lane has just held a request of the same origin. This refusal is delayed as well.
+    /// [`Refusal::Overloaded`] if the flow has just held a request of the same origin. This refusal is delayed as well.
     pub async fn screen(&self, origin: u64) -> Result<(), Refusal> {
-        let delay = self.0.state.lock().lanes.refuse_early(origin, Instant::now());
+        let delay = self.0.state.lock().flows.refuse_early(origin, Instant::now());
         let Some(delay) = delay else { return Ok(()) };
         self.0.metrics.refused.inc();
         Box::pin(sleep(delay)).await;
         Err(Refusal::Overloaded)
     }
 
-    fn arrive(&self, request: Request) -> Result<Ticket, Refusal> {
-        let State { lanes, wakers } = &mut *self.0.state.lock();
-        let accepted = lanes.arrive(request, Instant::now(), |id| wake(wakers, id))?;
+    fn arrive(&self, request: Request) -> Result<Permit, Refusal> {
+        let State { flows, wakers } = &mut *self.0.state.lock();
+        let accepted = flows.arrive(request, Instant::now(), |id| wake(wakers, id))?;
         let (waited, outcome) = (Duration::ZERO, Outcome::Abandoned);
-        Ok(Ticket { admission: self.clone(), accepted, waited, outcome })
+        Ok(Permit { admission: self.clone(), accepted, waited, outcome })
     }
 
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         let state = self.0.state.lock();
-        state.lanes.is_empty() && state.wakers.is_empty() && self.0.metrics.waiting.get() == 0
+        state.flows.is_empty() && state.wakers.is_empty() && self.0.metrics.waiting.get() == 0
     }
 }
 
@@ -138,20 +138,20 @@ fn wake(wakers: &mut BTreeMap<Id, Waker>, id: Id) {
     }
 }
 
-impl Ticket {
+impl Permit {
     /// Returns how long the request has waited in the queue.
     #[must_use]
     pub fn waited(&self) -> Duration {
         self.waited
     }
 
-    /// Whether the request's key has a lane of its own.
+    /// Whether the request's key has a flow of its own.
     #[must_use]
     pub fn has_hot_key(&self) -> bool {
         self.accepted.has_hot_key
     }
 
-    /// Frees the request's place, and reports how it has ended.
+    /// Releases the permit, and reports how it has ended.
     pub fn end(mut self, outcome: Outcome) {
         self.outcome = outcome;
     }
@@ -162,7 +162,7 @@ impl Ticket {
         let _waiting = Waiting(&admission.0.metrics.waiting);
         let is_started = poll_fn(|context| {
             let mut state = admission.0.state.lock();
-            match state.lanes.phase(id) {
+            match state.flows.phase(id) {
                 Phase::Waiting => {
                     state.wakers.insert(id, context.waker().clone());
                     Poll::Pending
@@ -179,15 +179,15 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for Permit {
     fn drop(&mut self) {
         let Shared { state, metrics } = &*self.admission.0;
         if self.outcome == Outcome::Abandoned {
             metrics.abandoned.inc();
         }
-        let State { lanes, wakers } = &mut *state.lock();
+        let State { flows, wakers } = &mut *state.lock();
         wakers.remove(&self.accepted.id);
-        lanes.end(self.accepted.id, self.outcome, Instant::now(), |id| wake(wakers, id));
+        flows.end(self.accepted.id, self.outcome, Instant::now(), |id| wake(wakers, id));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Bounds the rate of immediate refusals. Pure.
 //!
 //! A refusal costs almost as much as a small request. Clients that retry each one within milliseconds could keep a node busy with
-//! nothing else. Beyond this budget, a lane therefore delays its refusals. Each connection has one request at a time, so that slows
+//! nothing else. Beyond this budget, a flow therefore delays its refusals. Each connection has one request at a time, so that slows
 //! such clients down.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tells whether a lane is overloaded. Pure.
+//! Tells whether a flow is overloaded. Pure.
 //!
 //! A long queue alone is no overload, because clients that each wait for their answer slow down by themselves. The evidence is that
 //! requests are lost, or are about to be. It counts only while answers take longer than they do without load. During a failover there
@@ -16,7 +16,7 @@ use crate::quantities::{CLIENT_TIMEOUT, CLIENT_TIMEOUT_MIN, DEADLINE, FAILOVER};
 const EVIDENCE_SPAN_MIN: Duration = Duration::from_millis(250);
 const EVIDENCE_COUNT_MIN: u32 = 4;
 
-/// The latencies of one lane, and the evidence of its overload.
+/// The latencies of one flow, and the evidence of its overload.
 #[derive(Clone, Debug)]
 pub(crate) struct Detector {
     /// The latency of the last few answers, with their time in the queue.
@@ -25,7 +25,7 @@ pub(crate) struct Detector {
     usual: Option<Duration>,
     /// The running time without load: that of requests that started alone, or the lowest `usual` since.
     unloaded: Option<Duration>,
-    /// The time of the last answer, or when the lane last ceased to be empty.
+    /// The time of the last answer, or when the flow last ceased to be empty.
     answered_at: Instant,
     evidence: Option<Evidence>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Ended {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Start {
     pub(crate) at: Instant,
-    /// No other request of the lane was running.
+    /// No other request of the flow was running.
     pub(crate) is_alone: bool,
 }
 

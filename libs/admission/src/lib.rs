@@ -1,25 +1,25 @@
 //! Admission control: decides which requests start, wait or are refused when more arrive than can be served (ADR 0066).
 //!
-//! Requests that compete with each other form a *lane*, such as the writes of one table. A lane is unlimited until it shows
+//! Requests that compete with each other form a *flow*, such as the writes of one table. A flow is unlimited until it shows
 //! overload. Then only a *window* of its requests runs, and the others wait in a queue that is fair between callers. A request that
 //! would wait too long is refused. It has not started, so a refusal never follows an effect.
 //!
 //! The rules are pure, and take the time as a parameter:
 //!
-//! - `lanes` gives each request its lane, and a hot key a lane of its own.
-//! - `lane` starts and refuses requests, with its `queue` and its `window`.
+//! - `flows` gives each request its flow, and a hot key a flow of its own.
+//! - `flow` starts and refuses requests, with its `queue` and its `window`.
 //! - `budget` says when refusals themselves cost too much, and are delayed. `early` then makes most of them cheaper.
 //! - `detector` tells overload from a burst, a failover or a slow network.
 //! - `quantities` states the facts from which their times and counts follow.
 //!
-//! [`Admission`] adds the lock, the clock and the waiting. [`Pacer`] shares the runtime's threads between lanes.
+//! [`Admission`] adds the lock, the clock and the waiting. [`Pacer`] shares the runtime's threads between flows.
 
 mod admission;
 mod budget;
 mod detector;
 mod early;
-mod lane;
-mod lanes;
+mod flow;
+mod flows;
 mod pacer;
 mod quantities;
 mod queue;
@@ -31,29 +31,29 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use stator_model::error::{ApiError, ErrorCode, Wait};
 
-pub use self::admission::{Admission, AdmissionMetrics, Ticket};
+pub use self::admission::{Admission, AdmissionMetrics, Permit};
 pub use self::pacer::Pacer;
 pub use self::quantities::CLIENT_TIMEOUT_MIN;
 
 /// The fixed bounds of an [`Admission`].
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The most requests that run or wait, in all lanes together. One lane cannot take the last seventeenth of these places.
+    /// The most requests that run or wait, in all flows together. One flow cannot take the last seventeenth of these permits.
     pub requests_max: usize,
-    /// The most requests of a lane that run at once. Without it, an overloaded lane finds its own limit.
+    /// The most requests of a flow that run at once. Without it, an overloaded flow finds its own limit.
     pub running_max: Option<usize>,
 }
 
 /// What admission control knows of a request. Each member is a number that the service chooses, usually with [`id_of`].
 #[derive(Clone, Copy, Debug)]
 pub struct Request {
-    /// The request's lane.
-    pub lane: u64,
+    /// The request's flow.
+    pub flow: u64,
     /// The item that it needs for itself, if any.
     pub key: Option<u64>,
-    /// Who sends it. The callers of a lane take turns.
+    /// Who sends it. The callers of a flow take turns.
     pub caller: u64,
-    /// The bytes that it sends on. A lane runs only a few megabytes at once. Zero if the service does not count them.
+    /// The bytes that it sends on. A flow runs only a few megabytes at once. Zero if the service does not count them.
     pub size_bytes: usize,
     /// What the service knows of it before verifying and parsing it, if the service calls [`Admission::screen`].
     pub origin: Option<u64>,
@@ -62,7 +62,7 @@ pub struct Request {
 /// Why a request has not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Its lane has more requests than it can serve.
+    /// Its flow has more requests than it can serve.
     Overloaded,
     /// Its key has more requests than it can serve.
     HotKey,
@@ -109,7 +109,7 @@ impl Outcome {
     }
 }
 
-/// Returns the number for a lane, key or caller. It is the same in every run of a program, and must not be stored.
+/// Returns the number for a flow, key or caller. It is the same in every run of a program, and must not be stored.
 pub fn id_of(name: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);

@@ -1,8 +1,8 @@
-//! Keeps the requests of one lane from filling the runtime's run queue.
+//! Keeps the requests of one flow from filling the runtime's run queue.
 //!
 //! The runtime polls its tasks in turn. Behind a hundred long queries, a heartbeat or a small read would wait for a hundred time slices.
-//! So a request needs a *turn* of its lane to begin a poll, and a lane has as many turns as the runtime has threads. After a quantum of
-//! work, the lane lets the runtime poll its sockets and its other tasks. The lane loses no processor time if nothing else is ready.
+//! So a request needs a *turn* of its flow to begin a poll, and a flow has as many turns as the runtime has threads. After a quantum of
+//! work, the flow lets the runtime poll its sockets and its other tasks. The flow loses no processor time if nothing else is ready.
 //! The turn passes on as the poll begins, because a poll may wait for the disk while another thread takes over its worker.
 //!
 //! The oldest request gets the next turn. So requests finish one after another, and a waiting one has cost nothing when its client leaves.
@@ -23,7 +23,7 @@ const CHEAP: Duration = Duration::from_micros(50);
 /// The work between two yields. A yield costs a system call.
 const QUANTUM: Duration = Duration::from_micros(250);
 
-/// The turns of one lane.
+/// The turns of one flow.
 #[derive(Debug)]
 pub struct Pacer {
     next_id: AtomicU64,
@@ -57,7 +57,7 @@ impl Pacer {
         Self { next_id: AtomicU64::new(0), turns: Mutex::new(turns) }
     }
 
-    /// Runs `work` in this lane's turns. A task may have only one such call at a time, because its calls would keep waking each other.
+    /// Runs `work` in this flow's turns. A task may have only one such call at a time, because its calls would keep waking each other.
     ///
     /// After each poll, `polled` gets the time since the request became ready.
     pub async fn run<F: Future>(

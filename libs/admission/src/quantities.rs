@@ -14,5 +14,5 @@ pub(crate) const FAILOVER: Duration = Duration::from_secs(3);
 pub(crate) const BURST: Duration = Duration::from_millis(500);
 /// So many clients may each wait for their answer without any refusal. More requests are a *crowd*.
 pub(crate) const CROWD: usize = 256;
-/// The bytes of requests that a lane runs at once. A slow log writes them in about a tenth of [`CLIENT_TIMEOUT`].
+/// The bytes of requests that a flow runs at once. A slow log writes them in about a tenth of [`CLIENT_TIMEOUT`].
 pub(crate) const RUNNING_BYTES_MAX: usize = 4 << 20;

@@ -1,4 +1,4 @@
-//! The waiting requests of one lane. Pure.
+//! The waiting requests of one flow. Pure.
 //!
 //! Callers take turns, and each caller's requests go in their order. A request that has waited long is *set aside*, and starts only
 //! when no other waits. Its client is about to give up, so serving it first would waste the work. A request whose refusal

@@ -21,7 +21,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
 const DEADLINE: Duration = Duration::from_secs(5);
 const UNLIMITED: Limits = Limits { requests_max: usize::MAX, running_max: None };
-const PLAIN: Request = Request { lane: 1, key: None, caller: 1, size_bytes: 0, origin: None };
+const PLAIN: Request = Request { flow: 1, key: None, caller: 1, size_bytes: 0, origin: None };
 
 struct Service {
     nodes: Vec<Admission>,
@@ -109,9 +109,9 @@ impl Service {
                 node.screen(origin).await?;
             }
             seen.lock().examined += 1;
-            let ticket = node.admit(client.request, DEADLINE).await?;
+            let permit = node.admit(client.request, DEADLINE).await?;
             let is_answered = timeout(DEADLINE, self.work(client.is_costly)).await.is_ok();
-            ticket.end(if is_answered { Outcome::Answered } else { Outcome::GaveUp(Wait::Answer) });
+            permit.end(if is_answered { Outcome::Answered } else { Outcome::GaveUp(Wait::Answer) });
             Ok(is_answered)
         };
         let sent = Instant::now();
@@ -193,26 +193,26 @@ async fn goodput_stays_near_the_capacity_and_returns() {
     }
 }
 
-/// Offers twice the capacity of `servers` to eight lanes, as a table's writes spread over its replica groups. Returns what they see.
+/// Offers twice the capacity of `servers` to eight flows, as a table's writes spread over its replica groups. Returns what they see.
 async fn flood(servers: usize, cost_millis: u32) -> Vec<Seen> {
     let service = Arc::new(Service::new(1, servers, cost_millis));
     let capacity = servers as f64 / service.cost.as_secs_f64();
     let rates = [(0.0..1.0, capacity / 16.0), (1.0..6.0, capacity / 4.0)];
-    let client = |lane| Client { request: Request { lane, ..PLAIN }, ..IMPATIENT };
+    let client = |flow| Client { request: Request { flow, ..PLAIN }, ..IMPATIENT };
     let quiet_rates = [(0.0..5.0, 10.0)];
-    let (lanes, quiet) = tokio::join!(
-        join_all((0..8).map(|lane| service.open_loop(client(lane), &rates))),
+    let (flows, quiet) = tokio::join!(
+        join_all((0..8).map(|flow| service.open_loop(client(flow), &rates))),
         service.open_loop(client(8), &quiet_rates),
     );
-    let goodput: f64 = lanes.iter().map(|seen| seen.rate(1.0..6.0)).sum();
+    let goodput: f64 = flows.iter().map(|seen| seen.rate(1.0..6.0)).sum();
     assert!(goodput >= 0.9 * capacity, "{goodput} of {capacity}");
     assert_eq!(quiet.refusals, []);
     assert!(service.nodes.iter().all(Admission::is_empty));
-    lanes
+    flows
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_over_several_lanes_is_refused_in_each() {
+async fn a_flood_over_several_flows_is_refused_in_each() {
     assert!(flood(10, 10).await.iter().all(|seen| seen.refusals.len() > seen.lost));
 }
 
@@ -253,7 +253,7 @@ async fn most_of_a_flood_is_refused_early_and_nothing_of_another_origin() {
     assert_eq!((quiet.refusals, quiet.answers.len()), (vec![], 80));
 }
 
-/// Clients with a fixed backoff return in waves, and the lane is empty between two of them.
+/// Clients with a fixed backoff return in waves, and the flow is empty between two of them.
 #[tokio::test(start_paused = true)]
 async fn a_pause_between_waves_of_retries_does_not_end_the_overload() {
     let (service, seen) = (Service::new(1, 1, 50), Mutex::default());
@@ -346,7 +346,7 @@ async fn the_key_table_or_caller_that_causes_the_load_pays() {
     let hot = Client { request: Request { key: Some(1), ..PLAIN }, ..IMPATIENT };
     for (request, is_costly) in [
         (Request { key: Some(2), ..PLAIN }, false),
-        (Request { lane: 2, ..hot.request }, false),
+        (Request { flow: 2, ..hot.request }, false),
         (Request { caller: 2, ..hot.request }, true),
     ] {
         let service = Arc::new(Service::new(1, 1, 10));
@@ -375,31 +375,31 @@ async fn a_request_whose_client_has_gone_never_starts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_requests_of_a_lane_run_one_after_another_without_any_overload() {
+async fn large_requests_of_a_flow_run_one_after_another_without_any_overload() {
     let admission = Admission::new(UNLIMITED, AdmissionMetrics::default());
     let batch = Request { size_bytes: 8 << 20, ..PLAIN };
     let wait = async |request| {
-        let ticket = admission.admit(request, DEADLINE).await.unwrap();
-        let waited = ticket.waited();
+        let permit = admission.admit(request, DEADLINE).await.unwrap();
+        let waited = permit.waited();
         sleep(SECOND).await;
-        ticket.end(Outcome::Answered);
+        permit.end(Outcome::Answered);
         waited.as_secs()
     };
-    let waits = join_all([batch, batch, batch, Request { lane: 2, ..batch }].map(wait)).await;
+    let waits = join_all([batch, batch, batch, Request { flow: 2, ..batch }].map(wait)).await;
     assert_eq!(waits, [0, 1, 2, 0]);
     assert!(admission.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_lane_cannot_take_all_places() {
+async fn one_flow_cannot_take_all_permits() {
     let limits = Limits { requests_max: 170, ..UNLIMITED };
     let admission = Admission::new(limits, AdmissionMetrics::default());
-    let mut tickets = Vec::new();
-    for (lane, expected) in [(1, 160), (2, 170)] {
-        while let Ok(ticket) = admission.admit(Request { lane, ..PLAIN }, SECOND).await {
-            tickets.push(ticket);
+    let mut permits = Vec::new();
+    for (flow, expected) in [(1, 160), (2, 170)] {
+        while let Ok(permit) = admission.admit(Request { flow, ..PLAIN }, SECOND).await {
+            permits.push(permit);
         }
-        assert_eq!(tickets.len(), expected);
+        assert_eq!(permits.len(), expected);
     }
     assert_eq!(admission.admit(PLAIN, SECOND).await.unwrap_err(), Refusal::Full);
 }

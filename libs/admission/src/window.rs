@@ -1,4 +1,4 @@
-//! How many requests of an overloaded lane may run at once. Pure.
+//! How many requests of an overloaded flow may run at once. Pure.
 //!
 //! The window follows the latency, as in delay-based congestion control. So it finds the capacity of any bottleneck, also of one on
 //! another node.
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Each round trip adds this many requests, whatever the latency. So the nodes that share a bottleneck get equal windows.
 const FAIRNESS: f64 = 0.25;
 
-/// The limit on the running requests of a lane. It is at least one.
+/// The limit on the running requests of a flow. It is at least one.
 #[derive(Debug)]
 pub(crate) struct Window {
     size: f64,

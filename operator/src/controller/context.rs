@@ -14,8 +14,8 @@ use stator_kit::{clock::SharedClock, rng::SharedRandom};
 
 use super::{
     access::{grants::Reports, memory::Memory},
-    lanes::Lanes,
     lineage::Records,
+    queues::Queues,
     report::Reported as _,
     rest::Rests,
     upgrades::Upgrades,
@@ -61,9 +61,9 @@ pub struct Context {
     /// What the backup stores were last told about their clusters.
     pub(super) records: Records,
     /// Lets one Table of each guest at a time check the quotas and take its step.
-    pub(super) guests: Lanes,
+    pub(super) guests: Queues,
     /// Lets one Table of each cluster at a time read the objects that they share.
-    pub(super) cluster_reads: Lanes,
+    pub(super) cluster_reads: Queues,
     /// Which cluster restarts its pods for an upgrade.
     pub(super) upgrades: Upgrades,
     /// Failures in a row, by object. An object is removed when its reconcile succeeds.
@@ -101,8 +101,8 @@ impl Context {
             access_memory: Memory::default(),
             rests: Rests::default(),
             records: Records::default(),
-            guests: Lanes::new(1),
-            cluster_reads: Lanes::new(1),
+            guests: Queues::new(1),
+            cluster_reads: Queues::new(1),
             upgrades: Upgrades::default(),
             failures: Mutex::default(),
             missed: Mutex::default(),

@@ -187,8 +187,8 @@ async fn plan_within_quota<'a>(
     let namespace = observed.table.metadata.namespace.as_deref().unwrap_or_default();
     let host = database.and_then(|it| Some((it, guest(&it.cluster, namespace)?)));
     let Some((database, guest)) = host else { return (plan, None) };
-    let lane = format!("{namespace}/{}", observed.table.spec.storage_cluster());
-    let turn = context.guests.enter(lane).await;
+    let queue = format!("{namespace}/{}", observed.table.spec.storage_cluster());
+    let turn = context.guests.enter(queue).await;
     match quota_refusal(guest, observed, &plan, database).await {
         Some(health) => (plan.withheld(health), Some(turn)),
         None => (plan, Some(turn)),

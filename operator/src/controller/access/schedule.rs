@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::{discovery::installed, grants, note_edit, pods, reconcile_watched_access};
 use crate::{
     client::watch_config,
-    controller::{Context, ReconcileError, Scope, lanes::PER_LANE},
+    controller::{Context, ReconcileError, Scope, queues::PER_QUEUE},
     crd::{
         Migration, StorageCluster, Table, Trigger,
         access::{AccessKey, Policy, Role},
@@ -143,7 +143,7 @@ async fn work(due: &Due, context: &Context) {
             Some(namespace) = running.next() => drop(busy.remove(&namespace)),
             () = sleep(TICK) => (),
         }
-        while running.len() < PER_LANE {
+        while running.len() < PER_QUEUE {
             let mut times = due.lock();
             let ready = times
                 .iter()

@@ -4,7 +4,7 @@
 //! whole latency, whether the queue is at a processor, a latch, a log or another node. A leader only paces what other nodes send it.
 //! Raft, the decisions of transactions and all background work never come here.
 
-mod troubles;
+mod episodes;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -16,7 +16,7 @@ use parking_lot::{Mutex, RwLock};
 use stator_admin_api::{Limit, Stage, ThrottledRequests, TroubledRequests};
 pub use stator_admission::AdmissionMetrics;
 use stator_admission::{
-    Admission, CLIENT_TIMEOUT_MIN, Limits, Outcome, Pacer, Refusal, Request, Ticket, id_of,
+    Admission, CLIENT_TIMEOUT_MIN, Limits, Outcome, Pacer, Permit, Refusal, Request, id_of,
 };
 use stator_catalog::Table;
 use stator_catalog::bounds::holders_of;
@@ -30,7 +30,7 @@ use stator_table::keys::StorageId;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::troubles::{BadOutcome, Reached, StageTimes, Throttlings, Troubles};
+use self::episodes::{BadOutcome, Episodes, Reached, StageTimes, Throttlings};
 
 /// Requests that name no table share a pacer under this id.
 pub const ANY_TABLE: StorageId = StorageId(0);
@@ -42,7 +42,7 @@ const SLOW_ROUND_TRIPS: u32 = 4;
 /// DynamoDB throttles beyond so many readers of a shard.
 const SHARD_READERS: usize = 2;
 
-/// Requests of similar cost. Each kind of each table is a lane, so writes that overload a table do not throttle its reads.
+/// Requests of similar cost. Each kind of each table is a flow, so writes that overload a table do not throttle its reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// An eventually consistent GetItem.
@@ -69,7 +69,7 @@ pub enum Kind {
     Job,
 }
 
-/// What a request competes for. Each replica group of a table has its own lanes, because its leader can be overloaded alone.
+/// What a request competes for. Each replica group of a table has its own flows, because its leader can be overloaded alone.
 #[derive(Clone, Copy, Debug)]
 pub enum Scope<'a> {
     /// Any replica, or several leaders.
@@ -95,20 +95,20 @@ pub struct Caller<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Origin(u64);
 
-/// The lanes of this node, and what has gone badly in them.
+/// The flows of this node, and what has gone badly in them.
 pub struct NodeAdmission {
     cluster: Arc<Cluster>,
     admission: Admission,
     /// A change of the catalog removes those that are not in use.
     pacers: RwLock<BTreeMap<(StorageId, Kind), Arc<Pacer>>>,
-    troubles: Mutex<Troubles>,
+    episodes: Mutex<Episodes>,
     throttlings: Mutex<Throttlings>,
 }
 
 /// A request that may start. Dropping it before the end of [`Admitted::run`] means that the client has gone.
 #[must_use]
 pub struct Admitted<'a> {
-    ticket: Ticket,
+    permit: Permit,
     watch: Watch<'a>,
 }
 
@@ -122,7 +122,7 @@ struct Watch<'a> {
     stage_began: Instant,
     times: StageTimes,
     has_hot_key: bool,
-    /// The requests of its lane that were running on this node when it started.
+    /// The requests of its flow that were running on this node when it started.
     rivals: usize,
     end: Result<Outcome, Refusal>,
 }
@@ -142,12 +142,12 @@ impl NodeAdmission {
             cluster: Arc::clone(cluster),
             admission,
             pacers: RwLock::default(),
-            troubles: Mutex::default(),
+            episodes: Mutex::default(),
             throttlings: Mutex::default(),
         }
     }
 
-    /// Runs a request that this node does not admit in the turns of its lane. `table` may also be the id of one of its indexes.
+    /// Runs a request that this node does not admit in the turns of its flow. `table` may also be the id of one of its indexes.
     pub async fn pace<F: Future>(
         &self,
         table: StorageId,
@@ -159,7 +159,7 @@ impl NodeAdmission {
 
     /// Returns the tables whose requests keep going badly, the worst first.
     pub fn troubled_requests(&self) -> Vec<TroubledRequests> {
-        self.troubles.lock().report(Instant::now())
+        self.episodes.lock().report(Instant::now())
     }
 
     /// Returns the limits of tables and indexes at which requests keep being refused.
@@ -187,12 +187,12 @@ impl NodeAdmission {
     }
 
     fn pacer(&self, table: StorageId, kind: Kind) -> Arc<Pacer> {
-        let lane = (table.owner(), kind);
-        if let Some(pacer) = self.pacers.read().get(&lane) {
+        let flow = (table.owner(), kind);
+        if let Some(pacer) = self.pacers.read().get(&flow) {
             return Arc::clone(pacer);
         }
         let new = || Arc::new(Pacer::new(Handle::current().metrics().num_workers()));
-        Arc::clone(self.pacers.write().entry(lane).or_insert_with(new))
+        Arc::clone(self.pacers.write().entry(flow).or_insert_with(new))
     }
 
     /// Whether the node refuses so many requests that it should [screen](Self::screen) them.
@@ -208,7 +208,7 @@ impl NodeAdmission {
         self.admission.screen(origin.0).await.map_err(|refusal| {
             // The examined requests tell the finding where the time goes.
             let (times, now) = (StageTimes::default(), Instant::now());
-            self.troubles.lock().note(&table.row.name, BadOutcome::Refused, &times, now..now);
+            self.episodes.lock().note(&table.row.name, BadOutcome::Refused, &times, now..now);
             self.refuse(table, kind, refusal)
         })
     }
@@ -240,10 +240,10 @@ impl NodeAdmission {
         };
         let partition =
             hash.and_then(|hash| holders_of(&table.row.partitions, (hash, hash)).first());
-        let lane = id_of((table.storage_id().0, kind, partition.map(|it| it.group_id.0)));
+        let flow = id_of((table.storage_id().0, kind, partition.map(|it| it.group_id.0)));
         let origin = caller.origin.map(|origin| origin.0);
         let request = Request {
-            lane,
+            flow,
             key,
             caller: id_of(caller.name),
             size_bytes: caller.size_bytes,
@@ -251,9 +251,9 @@ impl NodeAdmission {
         };
         let mut watch = Watch::begin(self, table, kind);
         match self.admission.admit(request, REQUEST_TIMEOUT).await {
-            Ok(ticket) => {
-                watch.has_hot_key = ticket.has_hot_key();
-                Ok(Admitted { ticket, watch })
+            Ok(permit) => {
+                watch.has_hot_key = permit.has_hot_key();
+                Ok(Admitted { permit, watch })
             }
             Err(refusal) => {
                 (watch.has_hot_key, watch.end) = (refusal == Refusal::HotKey, Err(refusal));
@@ -272,10 +272,10 @@ impl Kind {
 impl Admitted<'_> {
     /// Returns how long the request has waited for admission.
     pub fn waited(&self) -> Duration {
-        self.ticket.waited()
+        self.permit.waited()
     }
 
-    /// Runs the request in the turns of its lane. A task runs only one request at a time.
+    /// Runs the request in the turns of its flow. A task runs only one request at a time.
     ///
     /// # Errors
     /// Those of `work`.
@@ -292,7 +292,7 @@ impl Admitted<'_> {
         let result = tracked(pacer.run(work, |busy| watch.enter(current_stage(), busy))).await;
         let outcome = result.as_ref().map_or_else(Outcome::of_error, |_| Outcome::Answered);
         self.watch.end = Ok(outcome);
-        self.ticket.end(outcome);
+        self.permit.end(outcome);
         result
     }
 }
@@ -334,7 +334,7 @@ impl<'a> Watch<'a> {
         (self.stage, self.stage_began) = (next, now);
     }
 
-    fn trouble(&self, age: Duration) -> Option<BadOutcome> {
+    fn bad_outcome(&self, age: Duration) -> Option<BadOutcome> {
         match self.end {
             Err(_) | Ok(Outcome::GaveUp(Wait::Memory | Wait::Compaction)) => {
                 Some(BadOutcome::Refused)
@@ -358,7 +358,7 @@ impl<'a> Watch<'a> {
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
         let age = self.arrived.elapsed();
-        let Some(trouble) = self.trouble(age) else { return };
+        let Some(outcome) = self.bad_outcome(age) else { return };
         self.enter(Stage::Other, Duration::ZERO);
         // The leader has seen these waits, and this node has not. A refusal in place of a wait counts as a slow request.
         let times = match self.end {
@@ -369,7 +369,7 @@ impl Drop for Watch<'_> {
             _ => &self.times,
         };
         let lasted = self.arrived..self.stage_began;
-        self.node.troubles.lock().note(&self.table.row.name, trouble, times, lasted);
+        self.node.episodes.lock().note(&self.table.row.name, outcome, times, lasted);
     }
 }
 

@@ -1,17 +1,17 @@
 //! Shares the processors between the searches of all tables.
 
-use stator_admission::{Admission, AdmissionMetrics, Limits, Outcome, Request, Ticket, id_of};
+use stator_admission::{Admission, AdmissionMetrics, Limits, Outcome, Permit, Request, id_of};
 use stator_model::error::{ApiError, ErrorCode};
 use tokio::time::Instant;
 
 const OVERLOADED: &str =
     "The node has too many searches of this table to start another in time. Retry with backoff.";
 
-/// One lane, in which the tables take turns. So a search waits for one time slice of each busy table, not for its backlog.
+/// One flow, in which the tables take turns. So a search waits for one time slice of each busy table, not for its backlog.
 pub(crate) struct Turns(Admission);
 
 /// The right to run one time slice.
-pub(crate) struct Turn(Ticket);
+pub(crate) struct Turn(Permit);
 
 impl Turns {
     /// One slice runs on each processor, so that searches cannot take all blocking threads.
@@ -27,9 +27,9 @@ impl Turns {
     /// ThrottlingException if there is none by `until`, or if the searches overload the node.
     pub(crate) async fn take(&self, table: &str, until: Instant) -> Result<Turn, ApiError> {
         let request =
-            Request { lane: 0, key: None, caller: id_of(table), size_bytes: 0, origin: None };
-        let ticket = self.0.admit(request, until - Instant::now()).await;
-        ticket.map(Turn).map_err(|_| ApiError::new(ErrorCode::ThrottlingException, OVERLOADED))
+            Request { flow: 0, key: None, caller: id_of(table), size_bytes: 0, origin: None };
+        let permit = self.0.admit(request, until - Instant::now()).await;
+        permit.map(Turn).map_err(|_| ApiError::new(ErrorCode::ThrottlingException, OVERLOADED))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Counts the requests that go badly, by table, and decides when they are worth a finding. Pure.
 //!
-//! Requests with the same trouble form an *episode* while they follow each other closely. It begins with the arrival of its first
+//! Requests with the same bad outcome form an *episode* while they follow each other closely. It begins with the arrival of its first
 //! request. Only an episode that outlasts a failover is reported, but a failover causes no refusals.
 
 use std::cmp::Reverse;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use stator_admin_api::{Limit, Stage, ThrottledRequests, TroubledRequests};
 use tokio::time::Instant;
 
-/// An episode ends after this time without trouble. It is twice the deadline, so one client's failures in a row form an episode.
+/// An episode ends after this time without a bad outcome. It is twice the deadline, so one client's failures in a row form an episode.
 const GAP: Duration = Duration::from_secs(10);
 /// An episode is reported if it has lasted this long, and has [`REQUESTS_MIN`].
 const SPAN_MIN: Duration = Duration::from_secs(5);
@@ -48,9 +48,9 @@ pub(super) enum BadOutcome {
 #[derive(Debug, Default)]
 pub(super) struct StageTimes([Duration; STAGES.len()]);
 
-/// The tables with recent trouble. Each report removes those that have had none for [`GAP`].
+/// The tables with recent bad outcomes. Each report removes those that have had none for [`GAP`].
 #[derive(Debug, Default)]
-pub(super) struct Troubles(BTreeMap<String, OfTable>);
+pub(super) struct Episodes(BTreeMap<String, OfTable>);
 
 #[derive(Debug, Default)]
 struct OfTable {
@@ -101,12 +101,12 @@ impl StageTimes {
     }
 }
 
-impl Troubles {
+impl Episodes {
     /// Counts a request, which has `lasted` from its arrival until now.
     pub(super) fn note(
         &mut self,
         table: &str,
-        trouble: BadOutcome,
+        outcome: BadOutcome,
         times: &StageTimes,
         lasted: Range<Instant>,
     ) {
@@ -114,7 +114,7 @@ impl Troubles {
         let of_table = self.0.entry(table.to_owned()).or_default();
         of_table.end_episodes(now);
         let new = Episode { first: arrived, last: now, requests: 0 };
-        let episode = of_table.episodes.entry(trouble).or_insert(new);
+        let episode = of_table.episodes.entry(outcome).or_insert(new);
         episode.last = now;
         episode.requests += 1;
         for (sum, time) in of_table.times.0.iter_mut().zip(times.0) {
@@ -178,13 +178,13 @@ impl OfTable {
     }
 
     fn report(&self, table: &str, now: Instant) -> Option<TroubledRequests> {
-        let lasting = |trouble: BadOutcome| {
-            let span_min = if trouble == BadOutcome::Refused { REFUSED_SPAN_MIN } else { SPAN_MIN };
-            self.episodes.get(&trouble).filter(|episode| episode.has_lasted(span_min))
+        let lasting = |outcome: BadOutcome| {
+            let span_min = if outcome == BadOutcome::Refused { REFUSED_SPAN_MIN } else { SPAN_MIN };
+            self.episodes.get(&outcome).filter(|episode| episode.has_lasted(span_min))
         };
         let episodes = self.episodes.keys().copied().filter_map(lasting);
         let first = episodes.map(|episode| episode.first).min()?;
-        let count = |trouble| lasting(trouble).map_or(0, |episode| episode.requests);
+        let count = |outcome| lasting(outcome).map_or(0, |episode| episode.requests);
         Some(TroubledRequests {
             table: table.to_owned(),
             seconds: (now - first).as_secs(),
@@ -203,16 +203,16 @@ mod tests {
 
     /// Returns the failures in the report at `second`, after failures in these `seconds`.
     fn reported(seconds: &[u64], second: u64) -> Option<u64> {
-        let (mut troubles, zero) = (Troubles::default(), Instant::now());
+        let (mut episodes, zero) = (Episodes::default(), Instant::now());
         for second in seconds {
             let at = zero + Duration::from_secs(*second);
-            troubles.note("orders", BadOutcome::Failed, &StageTimes::default(), at..at);
+            episodes.note("orders", BadOutcome::Failed, &StageTimes::default(), at..at);
         }
-        troubles.report(zero + Duration::from_secs(second)).pop().map(|report| report.failed)
+        episodes.report(zero + Duration::from_secs(second)).pop().map(|report| report.failed)
     }
 
     #[test]
-    fn only_lasting_trouble_is_reported_and_only_while_it_lasts() {
+    fn only_a_lasting_episode_is_reported_and_only_while_it_lasts() {
         assert_eq!(reported(&[0, 0, 1, 1, 2, 2], 6), None, "a failover");
         assert_eq!(reported(&[0, 20, 40], 40), None, "single failures");
         assert_eq!(reported(&[0, 5, 10], 20), Some(3));
@@ -222,13 +222,13 @@ mod tests {
     #[test]
     fn failures_at_the_deadline_and_a_second_of_refusals_are_reported_at_once() {
         let zero = Instant::now();
-        let is_reported = |trouble, millis: [(u64, u64); 3]| {
+        let is_reported = |outcome, millis: [(u64, u64); 3]| {
             let at = |millis| zero + Duration::from_millis(millis);
-            let mut troubles = Troubles::default();
+            let mut episodes = Episodes::default();
             for (arrived, ended) in millis {
-                troubles.note("orders", trouble, &StageTimes::default(), at(arrived)..at(ended));
+                episodes.note("orders", outcome, &StageTimes::default(), at(arrived)..at(ended));
             }
-            !troubles.report(at(millis[2].1)).is_empty()
+            !episodes.report(at(millis[2].1)).is_empty()
         };
         assert!(is_reported(BadOutcome::Failed, [(0, 5_000); 3]));
         assert!(!is_reported(BadOutcome::Slow, [(0, 3_000); 3]), "a failover");

@@ -1,6 +1,6 @@
-//! All requests of a service, and the lane of each. Pure.
+//! All requests of a service, and the flow of each. Pure.
 //!
-//! A key with a large part of its lane's requests gets a lane of its own. So a hot item is throttled, and the rest of its table is not.
+//! A key with a large part of its flow's requests gets a flow of its own. So a hot item is throttled, and the rest of its table is not.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,30 +11,30 @@ use tokio::time::Instant;
 use crate::budget::RefusalBudget;
 use crate::detector::{Ended, Start};
 use crate::early::EarlyRefusals;
-use crate::lane::{Arrival, Lane, Load, Verdict};
+use crate::flow::{Arrival, Flow, Load, Verdict};
 use crate::queue::Id;
 use crate::{Limits, Outcome, Refusal, Request};
 
-/// A key is hot if it has this many requests, and at least one in this many of its lane.
+/// A key is hot if it has this many requests, and at least one in this many of its flow.
 const HOT: usize = 8;
-/// A lane may take this many places for each one that is free.
+/// A flow may take this many permits for each one that is free.
 const TAKEN_FOR_EACH_FREE: usize = 16;
 
-/// The lane that the service has named, and the key if the lane is that of a hot key.
-type LaneId = (u64, Option<u64>);
+/// The flow that the service has named, and the key if the flow is that of a hot key.
+type FlowId = (u64, Option<u64>);
 
 #[derive(Debug)]
-pub(crate) struct Lanes {
+pub(crate) struct Flows {
     limits: Limits,
     next_id: Id,
     requests: BTreeMap<Id, Record>,
-    /// It has no empty lane.
-    lanes: BTreeMap<LaneId, Lane>,
-    /// The empty lanes that expect retries. Each insertion removes those that no longer do.
-    paused: BTreeMap<LaneId, Lane>,
-    /// The number of requests for each lane and key, outside the lanes of hot keys. It has no zeros.
+    /// It has no empty flow.
+    flows: BTreeMap<FlowId, Flow>,
+    /// The empty flows that expect retries. Each insertion removes those that no longer do.
+    paused: BTreeMap<FlowId, Flow>,
+    /// The number of requests for each flow and key, outside the flows of hot keys. It has no zeros.
     keys: BTreeMap<(u64, u64), usize>,
-    /// The sum of [`Lane::held`].
+    /// The sum of [`Flow::held`].
     held: usize,
     budget: RefusalBudget,
     early: EarlyRefusals,
@@ -42,8 +42,8 @@ pub(crate) struct Lanes {
 
 #[derive(Debug)]
 struct Record {
-    lane: LaneId,
-    /// Its entry in `Lanes::keys`.
+    flow: FlowId,
+    /// Its entry in `Flows::keys`.
     key: Option<(u64, u64)>,
     arrived: Instant,
     size_bytes: usize,
@@ -58,7 +58,7 @@ pub(crate) enum Phase {
     Refused,
 }
 
-/// A request that was accepted. It must be passed to [`Lanes::end`].
+/// A request that was accepted. It must be passed to [`Flows::end`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Accepted {
     pub(crate) id: Id,
@@ -66,10 +66,10 @@ pub(crate) struct Accepted {
     pub(crate) has_hot_key: bool,
 }
 
-impl Lanes {
+impl Flows {
     pub(crate) fn new(limits: Limits) -> Self {
-        let (requests, lanes, paused, keys, budget, early) = Default::default();
-        Self { limits, next_id: 0, requests, lanes, paused, keys, held: 0, budget, early }
+        let (requests, flows, paused, keys, budget, early) = Default::default();
+        Self { limits, next_id: 0, requests, flows, paused, keys, held: 0, budget, early }
     }
 
     /// Starts, queues or refuses a request. `decided` gets the waiting requests whose phase changes, which may include this one.
@@ -79,25 +79,25 @@ impl Lanes {
         now: Instant,
         decided: impl FnMut(Id),
     ) -> Result<Accepted, Refusal> {
-        let lane_id = self.lane_for(request);
+        let flow_id = self.flow_for(request);
         let free = self.limits.requests_max.saturating_sub(self.requests.len());
-        let taken = self.lanes.get(&lane_id).map_or(0, Lane::requests);
+        let taken = self.flows.get(&flow_id).map_or(0, Flow::requests);
         if taken >= free.saturating_mul(TAKEN_FOR_EACH_FREE) {
             return Err(Refusal::Full);
         }
         if taken == 0 {
-            let paused = self.paused.remove(&lane_id).filter(|lane| lane.expects_retries(now));
-            let lane = match (paused, self.lanes.get(&(request.lane, None))) {
+            let paused = self.paused.remove(&flow_id).filter(|flow| flow.expects_retries(now));
+            let flow = match (paused, self.flows.get(&(request.flow, None))) {
                 (Some(paused), _) => paused.resumed(now),
                 (None, Some(whole)) => whole.for_hot_key(now),
-                (None, None) => Lane::new(self.limits.running_max, now),
+                (None, None) => Flow::new(self.limits.running_max, now),
             };
-            self.lanes.insert(lane_id, lane);
+            self.flows.insert(flow_id, flow);
         }
-        let (id, has_hot_key) = (self.next_id, lane_id.1.is_some());
+        let (id, has_hot_key) = (self.next_id, flow_id.1.is_some());
         self.next_id += 1;
-        let arrive = |lane: &mut Lane, load| lane.arrive(id, request, load, now);
-        let start = match self.with_lane(lane_id, now, arrive) {
+        let arrive = |flow: &mut Flow, load| flow.arrive(id, request, load, now);
+        let start = match self.with_flow(flow_id, now, arrive) {
             Arrival::Starts(start) => Some(start),
             Arrival::Waits => None,
             Arrival::IsHeld(delay) => {
@@ -111,17 +111,17 @@ impl Lanes {
                 return Err(Refusal::of_overload(has_hot_key));
             }
         };
-        let key = request.key.filter(|_| !has_hot_key).map(|key| (request.lane, key));
+        let key = request.key.filter(|_| !has_hot_key).map(|key| (request.flow, key));
         if let Some(key) = key {
             *self.keys.entry(key).or_default() += 1;
         }
         let phase = start.map_or(Phase::Waiting, Phase::Running);
         self.requests.insert(
             id,
-            Record { lane: lane_id, key, arrived: now, size_bytes: request.size_bytes, phase },
+            Record { flow: flow_id, key, arrived: now, size_bytes: request.size_bytes, phase },
         );
         if start.is_none() {
-            self.advance(lane_id, now, decided);
+            self.advance(flow_id, now, decided);
         }
         Ok(Accepted { id, is_running: start.is_some(), has_hot_key })
     }
@@ -141,7 +141,7 @@ impl Lanes {
 
     /// Ends a request in any phase. `decided` gets the waiting requests whose phase changes.
     pub(crate) fn end(&mut self, id: Id, outcome: Outcome, now: Instant, decided: impl FnMut(Id)) {
-        let Record { lane, key, arrived, size_bytes, phase } =
+        let Record { flow, key, arrived, size_bytes, phase } =
             self.requests.remove(&id).expect("a request ends once");
         if let Some(Entry::Occupied(mut count)) = key.map(|key| self.keys.entry(key)) {
             *count.get_mut() -= 1;
@@ -155,62 +155,62 @@ impl Lanes {
             Phase::Refused => return,
         };
         let ended = Ended { outcome, arrived, size_bytes, start };
-        self.with_lane(lane, now, |lane, load| lane.end(id, &ended, load, now));
-        self.advance(lane, now, decided);
+        self.with_flow(flow, now, |flow, load| flow.end(id, &ended, load, now));
+        self.advance(flow, now, decided);
     }
 
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
-        self.requests.is_empty() && self.lanes.is_empty() && self.keys.is_empty() && self.held == 0
+        self.requests.is_empty() && self.flows.is_empty() && self.keys.is_empty() && self.held == 0
     }
 
     fn load(&self, now: Instant) -> Load {
         Load {
-            // A request that is ending has left `requests` before it leaves its lane.
+            // A request that is ending has left `requests` before it leaves its flow.
             requests: self.requests.len().saturating_sub(self.held),
-            lanes: self.lanes.len(),
+            flows: self.flows.len(),
             may_refuse: self.budget.allows(now),
         }
     }
 
-    /// Calls `change` with a lane that has requests, and keeps the count of the held ones.
-    fn with_lane<T>(
+    /// Calls `change` with a flow that has requests, and keeps the count of the held ones.
+    fn with_flow<T>(
         &mut self,
-        id: LaneId,
+        id: FlowId,
         now: Instant,
-        change: impl FnOnce(&mut Lane, Load) -> T,
+        change: impl FnOnce(&mut Flow, Load) -> T,
     ) -> T {
         let load = self.load(now);
-        let lane = self.lanes.get_mut(&id).expect("a lane with requests exists");
-        self.held -= lane.held();
-        let result = change(lane, load);
-        self.held += lane.held();
+        let flow = self.flows.get_mut(&id).expect("a flow with requests exists");
+        self.held -= flow.held();
+        let result = change(flow, load);
+        self.held += flow.held();
         result
     }
 
-    fn lane_for(&self, request: Request) -> LaneId {
+    fn flow_for(&self, request: Request) -> FlowId {
         let is_hot = |key: &u64| {
-            let count = self.keys.get(&(request.lane, *key)).copied().unwrap_or(0);
-            let whole = || self.lanes.get(&(request.lane, None)).map_or(0, Lane::requests);
-            self.lanes.contains_key(&(request.lane, Some(*key)))
+            let count = self.keys.get(&(request.flow, *key)).copied().unwrap_or(0);
+            let whole = || self.flows.get(&(request.flow, None)).map_or(0, Flow::requests);
+            self.flows.contains_key(&(request.flow, Some(*key)))
                 || (count >= HOT && count * HOT >= whole())
         };
-        (request.lane, request.key.filter(is_hot))
+        (request.flow, request.key.filter(is_hot))
     }
 
-    fn next_of(&mut self, lane_id: LaneId, now: Instant) -> Option<(Id, Verdict)> {
+    fn next_of(&mut self, flow_id: FlowId, now: Instant) -> Option<(Id, Verdict)> {
         let load = self.load(now);
-        let lane = self.lanes.get_mut(&lane_id).expect("a lane with requests exists");
+        let flow = self.flows.get_mut(&flow_id).expect("a flow with requests exists");
         let size_of = |id| self.requests.get(&id).expect("a waiting request exists").size_bytes;
-        self.held -= lane.held();
-        let next = lane.next(load, size_of, now);
-        self.held += lane.held();
+        self.held -= flow.held();
+        let next = flow.next(load, size_of, now);
+        self.held += flow.held();
         next
     }
 
-    /// Starts and refuses what is due in a lane, and removes the lane if it is empty then.
-    fn advance(&mut self, lane_id: LaneId, now: Instant, mut decided: impl FnMut(Id)) {
-        while let Some((id, verdict)) = self.next_of(lane_id, now) {
+    /// Starts and refuses what is due in a flow, and removes the flow if it is empty then.
+    fn advance(&mut self, flow_id: FlowId, now: Instant, mut decided: impl FnMut(Id)) {
+        while let Some((id, verdict)) = self.next_of(flow_id, now) {
             self.requests.get_mut(&id).expect("a waiting request exists").phase = match verdict {
                 Verdict::Starts(start) => Phase::Running(start),
                 Verdict::IsRefused => {
@@ -220,11 +220,11 @@ impl Lanes {
             };
             decided(id);
         }
-        if self.lanes.get(&lane_id).is_some_and(|lane| lane.requests() == 0)
-            && let Some(lane) = self.lanes.remove(&lane_id).filter(|it| it.expects_retries(now))
+        if self.flows.get(&flow_id).is_some_and(|flow| flow.requests() == 0)
+            && let Some(flow) = self.flows.remove(&flow_id).filter(|it| it.expects_retries(now))
         {
-            self.paused.retain(|_, lane| lane.expects_retries(now));
-            self.paused.insert(lane_id, lane);
+            self.paused.retain(|_, flow| flow.expects_retries(now));
+            self.paused.insert(flow_id, flow);
         }
     }
 }

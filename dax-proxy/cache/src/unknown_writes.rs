@@ -10,8 +10,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::key::{CacheKey, TableId};
 use super::page_scope::Partition;
 
-/// Doubts that are remembered. With more of them, everything is doubted.
-const DOUBTS_MAX: usize = 65_536;
+/// The most writes that are remembered. With more of them, every entry is in doubt.
+const WRITES_MAX: usize = 65_536;
 
 /// The part of a table that a doubt covers.
 #[derive(Clone, Copy)]
@@ -25,24 +25,24 @@ pub(super) enum Doubted<'a> {
     Table,
 }
 
-/// The doubts of all tables.
+/// The writes of unknown outcome, of all tables.
 #[derive(Debug, Default)]
-pub(super) struct Doubts(RwLock<Ends>);
+pub(super) struct UnknownWrites(RwLock<Ends>);
 
 #[derive(Debug, Default)]
 struct Ends {
     /// When each doubt ends, by its hash.
     by_hash: BTreeMap<u64, Instant>,
-    /// Until when everything is doubted, because there were too many doubts.
+    /// Until when everything is doubted, because there were too many writes.
     all: Option<Instant>,
 }
 
-impl Doubts {
+impl UnknownWrites {
     pub(super) fn add(&self, table: TableId, subject: Doubted<'_>, lasts: Duration, now: Instant) {
         let (mut ends, until) = (self.0.write(), now + lasts);
-        if ends.by_hash.len() >= DOUBTS_MAX {
+        if ends.by_hash.len() >= WRITES_MAX {
             ends.by_hash.retain(|_, end| now < *end);
-            if ends.by_hash.len() >= DOUBTS_MAX / 2 {
+            if ends.by_hash.len() >= WRITES_MAX / 2 {
                 ends.all = ends.by_hash.values().max().copied().max(ends.all);
                 ends.by_hash.clear();
             }
@@ -82,21 +82,24 @@ mod tests {
 
     #[test]
     fn a_doubt_covers_its_subject_until_it_ends_and_too_many_cover_everything() {
-        let (doubts, table, now) = (Doubts::default(), TableId::from_text("t"), Instant::now());
-        let has = |number, at| doubts.has(table, Doubted::Item(&key(number)), at);
-        doubts.add(table, Doubted::Item(&key(1)), LASTS, now);
+        let (unknown_writes, table, now) =
+            (UnknownWrites::default(), TableId::from_text("t"), Instant::now());
+        let has = |number, at| unknown_writes.has(table, Doubted::Item(&key(number)), at);
+        unknown_writes.add(table, Doubted::Item(&key(1)), LASTS, now);
         assert_eq!([has(1, now), has(0, now), has(1, now + LASTS)], [true, false, false]);
 
-        (1..=DOUBTS_MAX + 1).for_each(|n| doubts.add(table, Doubted::Item(&key(n)), LASTS, now));
+        (1..=WRITES_MAX + 1)
+            .for_each(|n| unknown_writes.add(table, Doubted::Item(&key(n)), LASTS, now));
         assert_eq!([has(0, now), has(0, now + LASTS)], [true, false]);
-        assert!(doubts.0.read().by_hash.len() < DOUBTS_MAX);
+        assert!(unknown_writes.0.read().by_hash.len() < WRITES_MAX);
     }
 
     #[test]
     fn a_doubt_of_a_table_covers_its_items_and_no_other_table() {
-        let (doubts, table, now) = (Doubts::default(), TableId::from_text("t"), Instant::now());
-        doubts.add(table, Doubted::Table, LASTS, now);
-        assert!(doubts.has(table, Doubted::Item(&key(1)), now));
-        assert!(!doubts.has(TableId::from_text("other"), Doubted::SomeItem, now));
+        let (unknown_writes, table, now) =
+            (UnknownWrites::default(), TableId::from_text("t"), Instant::now());
+        unknown_writes.add(table, Doubted::Table, LASTS, now);
+        assert!(unknown_writes.has(table, Doubted::Item(&key(1)), now));
+        assert!(!unknown_writes.has(TableId::from_text("other"), Doubted::SomeItem, now));
     }
 }

@@ -1,4 +1,4 @@
-//! Starts and refuses the requests of one lane. Pure.
+//! Starts and refuses the requests of one flow. Pure.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ const TARGET: Duration = CLIENT_TIMEOUT.checked_div(10).unwrap();
 /// The assumed timeout grows by a second in this many seconds, because the impatient clients may have gone.
 const CLIENT_TIMEOUT_GROWS_IN: u32 = 16;
 
-/// The state of all lanes together.
+/// The state of all flows together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     /// The requests that run or wait, except the held ones.
     pub(crate) requests: usize,
-    pub(crate) lanes: usize,
+    pub(crate) flows: usize,
     /// Whether the budget allows a refusal without a delay.
     pub(crate) may_refuse: bool,
 }
@@ -38,21 +38,21 @@ pub(crate) enum Verdict {
 pub(crate) enum Arrival {
     Starts(Start),
     Waits,
-    /// It is refused after this time, unless the lane runs out of other work.
+    /// It is refused after this time, unless the flow runs out of other work.
     IsHeld(Duration),
     IsRefused,
 }
 
 /// The requests that compete with each other.
 #[derive(Debug)]
-pub(crate) struct Lane {
+pub(crate) struct Flow {
     running_max: Option<usize>,
     running: usize,
     running_bytes: usize,
     queue: Queue,
     detector: Detector,
     overload: Option<Overload>,
-    /// Whether the next request starts beside others of its key, which another lane counts.
+    /// Whether the next request starts beside others of its key, which another flow counts.
     has_predecessors: bool,
 }
 
@@ -71,7 +71,7 @@ struct Overload {
     expects_retries: bool,
 }
 
-/// Which requests an overloaded lane refuses. The phases follow in this order.
+/// Which requests an overloaded flow refuses. The phases follow in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusals {
     /// None, because the window has not taken effect.
@@ -87,9 +87,9 @@ impl Load {
         self.requests > CROWD
     }
 
-    /// Whether a lane with so many requests is among the causes of a crowd: it has at least half of the mean.
+    /// Whether a flow with so many requests is among the causes of a crowd: it has at least half of the mean.
     fn is_crowded_by(self, requests: usize) -> bool {
-        self.is_crowded() && requests * 2 * self.lanes >= self.requests
+        self.is_crowded() && requests * 2 * self.flows >= self.requests
     }
 }
 
@@ -129,7 +129,7 @@ impl Overload {
     fn refuses(&mut self, arrived: Instant, detector: &Detector, now: Instant) -> bool {
         let is_refused = match self.refusals {
             Refusals::None => false,
-            // Without answers the lane may be waiting for a failover, after which it can serve everything.
+            // Without answers the flow may be waiting for a failover, after which it can serve everything.
             Refusals::Late(from) => {
                 arrived >= from && detector.silent_for(now) < self.client_timeout(now)
             }
@@ -143,7 +143,7 @@ impl Overload {
     }
 }
 
-impl Lane {
+impl Flow {
     pub(crate) fn new(running_max: Option<usize>, now: Instant) -> Self {
         let (queue, detector) = (Queue::default(), Detector::new(now));
         Self {
@@ -157,7 +157,7 @@ impl Lane {
         }
     }
 
-    /// Returns a lane for a key that dominates this one. It begins with this lane's latencies.
+    /// Returns a flow for a key that dominates this one. It begins with this flow's latencies.
     pub(crate) fn for_hot_key(&self, now: Instant) -> Self {
         let detector = self.detector.clone();
         Self { detector, has_predecessors: true, ..Self::new(self.running_max, now) }
@@ -173,12 +173,12 @@ impl Lane {
         self.queue.held()
     }
 
-    /// Whether the overload outlasts an empty lane. Clients that back off return in waves, and an unlimited lane would lose each wave.
+    /// Whether the overload outlasts an empty flow. Clients that back off return in waves, and an unlimited flow would lose each wave.
     pub(crate) fn expects_retries(&self, now: Instant) -> bool {
         self.overload.as_ref().is_some_and(|it| it.expects_retries && now - it.late_at <= DEADLINE)
     }
 
-    /// Returns this empty lane for new requests. The time without requests does not count as time without answers.
+    /// Returns this empty flow for new requests. The time without requests does not count as time without answers.
     pub(crate) fn resumed(mut self, now: Instant) -> Self {
         self.detector.resume(now);
         self
@@ -215,7 +215,7 @@ impl Lane {
             && overload.refuses(now, &self.detector, now)
     }
 
-    /// Takes a running or waiting request out of the lane, and learns from it.
+    /// Takes a running or waiting request out of the flow, and learns from it.
     pub(crate) fn end(&mut self, id: Id, ended: &Ended, load: Load, now: Instant) {
         match ended.start {
             Some(_) => {
