@@ -1,4 +1,4 @@
-"""`cargo xtask bench large`, `nodes`, `growth` and `classes`. docs/explanation/scale.md has the results."""
+"""`cargo xtask bench large`, `nodes`, `growth` and `classes`. docs/internals/benchmarks.md has the results."""
 
 import argparse
 import contextlib

@@ -249,11 +249,11 @@ def test_a_plan_has_the_units_that_a_node_charges(stator, api, table):
 def test_a_plan_promises_no_more_than_the_benchmarks_show():
     """Runs differ, so the figures of the plan may be up to a quarter higher than the last one."""
     page = (ROOT / "docs/internals/benchmarks.md").read_text()
-    three_nodes = page.split("\n## Three nodes\n")[1].split("\n## ")[0]
+    three_nodes = page.split("\n## Three nodes\n")[1].split("\n## One node\n")[0]
     measured = Stator().json("plan", "--item-size", "1KB")["measured"]
     for name, row in [
         ("writes", "PutItem"),
-        ("eventualReads", "GetItem"),
+        ("eventualReads", "GetItem without the cache"),
         ("strongReads", "GetItem strongly consistent"),
     ]:
         rate = int(re.search(rf"^\| {row} \| 32 \| (\d+)", three_nodes, re.MULTILINE)[1])

@@ -78,13 +78,14 @@ enum Subject {
     Load,
     /// Many clients on one item, and transactions on four accounts.
     Contention,
-    /// Three nodes beside etcd, with the processor time for each request.
+    /// Three nodes beside etcd, with the processor time for each request. Counting their system calls needs `perf`.
     Etcd,
     /// Three nodes beside PostgreSQL with two standbys: writes, reads, YCSB and the application workloads. It needs micromamba.
     Postgres,
     /// Percentiles beside etcd at a fixed rate of new items, and with backups and splits.
     Steady,
     /// One node with `--items` imported items under a memory limit: memory, disk space, a restart, a backup, and the cost of requests.
+    /// It needs root.
     Large,
     /// The processor time of a request on three and on nine nodes.
     Nodes,
@@ -92,7 +93,7 @@ enum Subject {
     Growth,
     /// The disk space and processor time of both table classes.
     Classes,
-    /// A search in 100,000 embeddings beside pgvector: recall and latency.
+    /// A search in 100,000 embeddings beside pgvector: recall and latency. It downloads a model from Hugging Face.
     Vectors,
     /// The engine and replication, each alone.
     Layers,

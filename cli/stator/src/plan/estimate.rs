@@ -8,15 +8,18 @@ use stator_model::limits::{ITEM_SIZE_BYTES_MAX, PROVISIONED_UNITS_MAX};
 use crate::config::{PlanOptions, StreamView};
 use crate::output::size;
 
-/// The rates at 32 connections in docs/internals/benchmarks.md, "Three nodes", rounded down. A test compares them.
+/// The rates of three nodes at 32 connections in docs/internals/benchmarks.md, rounded down. A test compares them.
+///
+/// Eventually consistent reads have the rate from disk, because most tables exceed the memory. A strongly consistent read adds the
+/// time by which it exceeds such a read in memory.
 const MEASURED: Measured =
-    Measured { processors: 2.0, writes: 2_900.0, eventual_reads: 18_000.0, strong_reads: 16_000.0 };
+    Measured { processors: 2.0, writes: 9_000.0, eventual_reads: 17_000.0, strong_reads: 15_000.0 };
 /// At the peak, nodes are this busy.
 const BUSY_SHARE: f64 = 0.5;
 const COPIES: f64 = 3.0;
 const MIB: f64 = 1024.0 * 1024.0;
 const GIB: f64 = 1024.0 * MIB;
-/// What a compacted item takes beyond its size (docs/explanation/scale.md), rounded up.
+/// What a compacted item takes beyond its size (docs/internals/benchmarks.md), rounded up.
 const ITEM_OVERHEAD_BYTES: f64 = 50.0;
 /// What a stream record takes beside its images: its position, its time and a short key.
 const RECORD_OVERHEAD_BYTES: f64 = 100.0;
@@ -173,7 +176,7 @@ fn assumptions(options: &PlanOptions, reads: f64) -> Vec<String> {
     let Measured { processors, writes, .. } = MEASURED;
     vec![
         format!(
-            "Measured: three nodes that shared {processors} processors and a fast disk served {writes} writes or {reads} {kind} consistent reads a second, with items of 1 KB."
+            "Measured: three nodes that shared {processors} processors and a fast disk served over {writes} writes or {reads} {kind} consistent reads a second, with items of 1 KB."
         ),
         "Not measured: the load scales with capacity units, and throughput with processors.".to_owned(),
         format!(
@@ -244,12 +247,12 @@ mod tests {
 
     #[test]
     fn the_load_or_the_data_decides_on_the_nodes() {
-        assert_eq!(nodes("--item-size 1KB --writes 2900").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 2901"), (6, "the load"));
-        assert_eq!(nodes("--item-size 1KB --writes 2901 --node-processors 4").0, 3);
-        assert_eq!(nodes("--item-size 1KB --writes 1500 --indexes 1").0, 6);
-        assert_eq!(nodes("--item-size 1KB --reads 17k").0, 3);
-        assert_eq!(nodes("--item-size 1KB --reads 17k --consistent").0, 6);
+        assert_eq!(nodes("--item-size 1KB --writes 9000").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 9001"), (6, "the load"));
+        assert_eq!(nodes("--item-size 1KB --writes 9001 --node-processors 4").0, 3);
+        assert_eq!(nodes("--item-size 1KB --writes 4600 --indexes 1").0, 6);
+        assert_eq!(nodes("--item-size 1KB --reads 16k").0, 3);
+        assert_eq!(nodes("--item-size 1KB --reads 16k --consistent").0, 6);
         assert_eq!(nodes("--item-size 1KB --items 1G"), (6, "the size of the data"));
     }
 
