@@ -87,7 +87,7 @@ impl Load {
         self.requests > CROWD
     }
 
-    /// Whether a flow with so many requests is among the causes of a crowd: it has at least half of the mean.
+    /// Whether the service is crowded, and a flow with `requests` has at least half as many as the mean flow.
     fn is_crowded_by(self, requests: usize) -> bool {
         self.is_crowded() && requests * 2 * self.flows >= self.requests
     }

@@ -10,8 +10,8 @@ use crate::output::size;
 
 /// The rates of three nodes at 32 connections in docs/internals/benchmarks.md, rounded down. A test compares them.
 ///
-/// Eventually consistent reads have the rate from disk, because most tables exceed the memory. A strongly consistent read adds the
-/// time by which it exceeds such a read in memory.
+/// Eventually consistent reads have the rate from disk, because most tables exceed the memory. The rate of strongly consistent
+/// reads from disk is calculated: each takes the time of a read from disk, plus the extra time of a strong read in memory.
 const MEASURED: Measured =
     Measured { processors: 2.0, writes: 9_000.0, eventual_reads: 17_000.0, strong_reads: 15_000.0 };
 /// At the peak, nodes are this busy.

@@ -15,7 +15,7 @@ pub(crate) const SORT_KEY: &str = "1";
 const BATCH: u64 = 25;
 /// Batches in flight while loading.
 const IN_FLIGHT: usize = 16;
-/// For one batch, since the engine slows writes down while its compactions are behind.
+/// The deadline of one batch. It is long, because the engine slows writes down while its compactions are behind.
 const BATCH_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn partition_key(number: u64) -> String {
