@@ -18,7 +18,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from conftest import ACCESS_KEY, REGION, SECRET_KEY
-from harness import free_ports
+from harness import files_in, free_ports
 
 # Every client of S3 gets a key: without one it would ask the network for it.
 KEY = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret-of-the-test"}
@@ -54,9 +54,7 @@ class Directory:
 
     def keys(self, bucket, prefix=""):
         root = self.folder / bucket
-        # Unlike rglob, os.walk skips a folder that the node deletes meanwhile.
-        paths = (pathlib.Path(parent, name) for parent, _, names in os.walk(root) for name in names)
-        found = (path.relative_to(root).as_posix() for path in paths)
+        found = (path.relative_to(root).as_posix() for path in files_in(root))
         return sorted(key for key in found if key.startswith(prefix))
 
 

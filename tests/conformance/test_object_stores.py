@@ -14,7 +14,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from conftest import ACCESS_KEY, REGION, SECRET_KEY, make_client
-from harness import START_SECONDS, DevNode
+from harness import START_SECONDS, DevNode, files_in
 from jobs import (
     Tables,
     active,
@@ -194,7 +194,7 @@ def test_a_copy_in_a_second_store_outlives_the_first(tmp_path):
         name = Tables(client).make([every_type(pk={"S": "a"})])
         available(client, client.create_backup(TableName=name, BackupName="copied")["BackupDetails"]["BackupArn"])
         items = items_of(client, name)
-        until("copied", lambda: list(second.rglob("backup.json")))
+        until("copied", lambda: files_in(second, "backup.json"))
     shutil.rmtree(first)
     (manifest,) = second.rglob("backup.json")
     with running(tmp_path / "new", {"STATOR_BACKUP_STORE": second.as_uri()}) as client:

@@ -211,3 +211,12 @@ def reserve(port: int) -> bool:
         return False
     _reservations.append(reservation)
     return True
+
+
+def files_in(folder: Path, pattern: str = "*") -> list[Path]:
+    """Returns the files below `folder` whose paths end with `pattern`.
+
+    Use it for the folders of a running program. `Path.rglob` raises if the program deletes a subfolder meanwhile.
+    """
+    files = (Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
+    return [file for file in files if file.match(pattern)]

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from harness import files_in
 from regions import HOST, Region, until
 
 BUCKET = "files"
@@ -110,10 +111,10 @@ def back_up(region: Region, table: str, seconds: float = 120) -> str:
 
 def folder_bytes(folder: pathlib.Path) -> int:
     total = 0
-    for path in folder.rglob("*"):
+    for path in files_in(folder):
         # The engine removes files meanwhile.
         with contextlib.suppress(FileNotFoundError):
-            total += path.stat().st_size if path.is_file() else 0
+            total += path.stat().st_size
     return total
 
 

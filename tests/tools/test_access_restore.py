@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from access_support import DENIED, Caller, allow, code, policy
+from harness import files_in
 from regions import until
 from test_encrypted_backups import back_up, check, decrypt, restored, save_keys
 from test_encryption import Json, started
@@ -31,7 +32,7 @@ def test_a_restore_keeps_revocations_and_takes_secrets_only_from_encrypted_files
     with started(tmp_path / "lost", has_key=False, audit_log="store", **flags) as lost:
         admin, store = Caller(lost.url("api")), lost.folder / "backups"
         arn = admin.new_table(TableName="orders")["TableArn"]
-        until(lambda: list(store.glob("*/audit/**/*.gz")))
+        until(lambda: [file for audit in store.glob("*/audit") for file in files_in(audit, "*.gz")])
         former, present = admin.new_user(), admin.new_user()
         grants = [policy(allow("dynamodb:Scan", Principal={"AWS": user.arn})) for user in (former, present)]
         admin.must("PutResourcePolicy", ResourceArn=arn, Policy=grants[0])

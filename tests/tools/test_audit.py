@@ -14,6 +14,7 @@ from access_support import Caller
 from botocore.exceptions import ClientError
 from cli_support import Stator
 from conftest import ROOT, conformance
+from harness import files_in
 from regions import until
 from test_encryption import started
 
@@ -120,7 +121,7 @@ def test_the_backup_store_takes_the_log(tmp_path: Path) -> None:
     with started(tmp_path, has_key=False, audit_log="store") as region:
         region.create_table("orders")
         store = region.folder / "backups"
-        until(lambda: list(store.glob("*/audit/**/*.jsonl.gz")))
+        until(lambda: [file for audit in store.glob("*/audit") for file in files_in(audit, "*.jsonl.gz")])
         until(lambda: events(store / "*/audit", eventName="CreateTable"))
 
 

@@ -9,7 +9,7 @@ import subprocess
 
 from cli_support import Stator, dev_node, eventually
 from conftest import ROOT, conformance
-from harness import DevNode
+from harness import DevNode, files_in
 
 
 def test_formats_are_raised_only_with_consent(tmp_path: pathlib.Path) -> None:
@@ -53,7 +53,7 @@ def test_a_check_of_the_backup_store_misses_a_lost_backup(tmp_path: pathlib.Path
         assert done.out == "The store has every file, with the right checksum\n"
         assert "continues if you stop" in done.err
         assert "needs no new history" in stator("backup-store", "begin-history", code=1).err
-        (manifest,) = (tmp_path / "node").rglob("backup.json")
+        (manifest,) = files_in(tmp_path / "node", "backup.json")
         shutil.rmtree(manifest.parent)
         assert stator("backup-store", "check", code=3).out.endswith("the check is complete, with warnings\n")
 

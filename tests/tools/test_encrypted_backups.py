@@ -15,12 +15,12 @@ from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
+from harness import files_in
 from regions import Region, until
 from test_encryption import (
     MARKER,
     Json,
     described,
-    files_in,
     marked,
     restart,
     started,

@@ -17,7 +17,7 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 from conftest import ROOT, conformance
-from harness import DaxProxy, free_ports
+from harness import DaxProxy, files_in, free_ports
 from regions import Region, paired, until
 
 pytestmark = pytest.mark.extended
@@ -41,12 +41,6 @@ def started(
         key = (conformance.ACCESS_KEY, conformance.SECRET_KEY)
         with paired(folder, iter(free_ports(5 * nodes)), nodes, names=(name,), key=key) as [region]:
             yield region
-
-
-def files_in(folder: pathlib.Path, pattern: str = "*") -> list[pathlib.Path]:
-    """Unlike rglob, it skips a folder that a running node deletes meanwhile."""
-    files = (pathlib.Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
-    return [file for file in files if file.match(pattern)]
 
 
 def marked(folder: pathlib.Path) -> set[str]:

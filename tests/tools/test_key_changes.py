@@ -7,13 +7,13 @@ import time
 
 import pytest
 from cli_support import Stator, eventually
+from harness import files_in
 from regions import Region, await_active, until
 from test_encrypted_backups import archive, back_up, backup_status, check, restored, save_keys, store_status
 from test_encryption import (
     MARKER,
     Json,
     described,
-    files_in,
     index,
     item,
     key,

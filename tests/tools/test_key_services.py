@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 import boto3
 import pytest
 from botocore.exceptions import ClientError
-from harness import free_ports
+from harness import files_in, free_ports
 from regions import Region, until
 from test_encrypted_backups import archive, back_up, check, folder_of, restored, wrapped_by
 from test_encryption import (
@@ -29,7 +29,6 @@ from test_encryption import (
     MARKER,
     Json,
     described,
-    files_in,
     marked,
     restart,
     started,

@@ -23,7 +23,7 @@ import pyarrow.parquet
 import pytest
 from cli_support import dev_node, eventually
 from conftest import conformance
-from harness import free_ports
+from harness import files_in, free_ports
 from target_support import Json, Table, secret, started
 
 pytestmark = pytest.mark.extended
@@ -136,7 +136,7 @@ def test_a_finished_export_is_converted_only_if_it_is_whole(tmp_path: Path) -> N
         db.export_table_to_point_in_time(
             TableArn=db.describe_table(TableName=table.name)["Table"]["TableArn"], S3Bucket="lake"
         )
-        (summary,) = eventually(lambda: list(bucket.rglob("manifest-summary.json")))
+        (summary,) = eventually(lambda: files_in(bucket, "manifest-summary.json"))
         convert = ("export", "--format=parquet", "--from", summary.parent.as_uri(), "--out")
         (tmp_path / "out").mkdir()
         table.stator(*convert, (tmp_path / "out").as_uri())

@@ -16,7 +16,7 @@ from amazon import Amazon, amazon_before
 from amazon_stream import Shape, Stream
 from cli_support import dev_node, eventually
 from conftest import conformance
-from harness import free_ports
+from harness import files_in, free_ports
 from migrate_support import Endpoint, metrics
 from test_trigger import Case, stop
 from trigger_support import STREAM
@@ -236,7 +236,7 @@ def files_mark_the_expiries_of_another_region(case: Case) -> None:
     case.start(Target={"Files": {"Url": f"file://{lake}"}}, MaximumBatchingWindowInSeconds=0)
 
     def removals() -> list[bool]:
-        lines = [line for file in lake.rglob("*.gz") for line in gzip.decompress(file.read_bytes()).splitlines()]
+        lines = [line for file in files_in(lake, "*.gz") for line in gzip.decompress(file.read_bytes()).splitlines()]
         return [row["expired"] for row in map(json.loads, lines) if row["event_name"] == "REMOVE"]
 
     assert eventually(removals) == [True]

@@ -21,6 +21,7 @@ from botocore.exceptions import ClientError
 from cli_support import DEADLINE_SECONDS, Stator, dev_node, eventually, wait_for_window
 from conftest import conformance
 from figures_support import admin_of, api_of, ask, kill, restart
+from harness import files_in
 from regions import Region
 from regions_support import TABLE
 
@@ -159,7 +160,7 @@ def test_a_lost_file_of_changes_is_refused_before_any_write(tmp_path: pathlib.Pa
             orders.set(number, "total", 0)
             # The preview waits until the archive has the change.
             orders.run("undo", f"--from={began}")
-            texts = {path: gzip.decompress(path.read_bytes()) for path in store.rglob("*.gz")}
+            texts = {path: gzip.decompress(path.read_bytes()) for path in files_in(store, "*.gz")}
             files.append({path for path, text in texts.items() if b"stator-changes" in text})
         for path in files[1] - files[0]:
             path.unlink()

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from harness import free_ports
+from harness import files_in, free_ports
 from relay import HOST, Line
 from world import Machine, World, eventually, new_table, peers_of, world_in
 
@@ -68,7 +68,7 @@ def test_a_restore_has_every_write_after_the_clock_was_ahead(world: World) -> No
     eventually(lambda: node.client.list_backups()["BackupSummaries"][0]["BackupStatus"] == "AVAILABLE")
 
     location = node.status()["backupStore"]["location"]
-    eventually(lambda: list(store.rglob("clock.json")))
+    eventually(lambda: files_in(store, "clock.json"))
     node.kill()
     successor = world.machine("n1")
     successor.start(peers_of([successor]), *flags)
