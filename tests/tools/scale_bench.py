@@ -195,21 +195,37 @@ def nodes(folder: pathlib.Path, options: argparse.Namespace) -> None:
     print(f"the busiest of nine nodes, to their mean: {max(each) / statistics.mean(each):.2f}")
 
 
-def is_balanced(region: Region) -> bool:
+def bytes_by_node(region: Region, tables: list[str]) -> list[int] | None:
+    """The bytes of items on each node. `None` while a partition or replica moves, or a partition is not measured."""
+    layouts = [region.admin(f"/v1/tables/{table}/partitions") for table in tables]
+    partitions = [partition for layout in layouts for partition in layout["partitions"]]
     status = region.admin("/v1/cluster")
-    replicas = [node["replicas"] for node in status["nodes"] if node["state"] == "Ready"]
-    # Placement does not count the meta group.
-    is_even = len(replicas) == len(region.ports) and max(replicas) - min(replicas) <= 2 and min(replicas) > 0
-    is_even = is_even and not status.get("moves")
-    # A replica counts from the moment at which its snapshot is on the disk. The file goes when the engine has it.
-    return is_even and status["underReplicatedGroups"] == 0 and not any(region.folder.glob("node-*/log/*.snapshot"))
+    is_moving = status.get("moves") or any(layout.get("changes") for layout in layouts)
+    if is_moving or status["underReplicatedGroups"] or any("sizeBytes" not in one for one in partitions):
+        return None
+    voters = {group["groupId"]: [voter["name"] for voter in group["voters"]] for group in status["groups"]}
+    return [
+        sum(one["sizeBytes"] for one in partitions if node["name"] in voters.get(one["group"], []))
+        for node in status["nodes"]
+    ]
+
+
+def is_balanced(region: Region, tables: list[str]) -> bool:
+    """Whether each node is within a quarter of the mean, as ADR 0098 promises."""
+    sizes = bytes_by_node(region, tables)
+    if sizes is None or len(sizes) < len(region.ports):
+        return False
+    mean = statistics.mean(sizes)
+    return all(abs(size - mean) <= mean / 4 for size in sizes)
 
 
 def growth(folder: pathlib.Path, options: argparse.Namespace) -> None:
-    # Six tables fill the six groups evenly.
     tables = [f"{TABLE}-{number}" for number in range(6)]
     items = options.items // 5 // len(tables)
-    with cluster(folder / "cluster", PORTS, 3, spare=3) as region:
+    # Partitions move only if nodes differ by half of a full partition, which is 5 GiB by default.
+    # With this limit the tables weigh as much as 60 GiB do with the default.
+    limit = {"STATOR_PARTITION_SIZE_BYTES": str(items * 1000)}
+    with cluster(folder / "cluster", PORTS, 3, spare=3, **limit) as region:
         fill(region, items, 1000, tables)
         load = Load(region, [0, 1, 2] * 32)
 
@@ -219,9 +235,11 @@ def growth(folder: pathlib.Path, options: argparse.Namespace) -> None:
         before = sum(processor_seconds(region))
         with meanwhile(clients), timed("from three nodes to six"):
             join_spares(region)
-            slowly(lambda: is_balanced(region), HOURS, pause_max=1)
+            slowly(lambda: is_balanced(region, tables), HOURS, pause_max=1)
         used = sum(processor_seconds(region)) - before
         print(f"the nodes used {used:.0f} s of processor time")
+        engines = [folder_bytes(region.folder / f"node-{node}/engine") // MIB for node in region.processes]
+        print(f"MiB in each node's engine: {engines}")
         assert load.failed == 0, f"{load.failed} of {load.sent} requests failed"
 
 
