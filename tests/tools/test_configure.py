@@ -57,6 +57,16 @@ def test_flags_of_serve_reach_every_node_and_one_that_is_added() -> None:
     assert not [path for path in pathlib.Path("cluster").rglob("*") if path.stat().st_mode & 0o077]
 
 
+def test_a_node_without_a_rack_beside_named_racks_gets_a_warning() -> None:
+    assert "Warning" not in configure("new plain a=127.0.0.11 b=127.0.0.12 c=127.0.0.13")
+    assert "Warning" not in configure("add-node plain d=127.0.0.14")
+    assert "b is in the rack zone-b, but a names no rack" in configure(f"new mixed {NODES}")
+    assert "Warning" not in configure("new cluster a=127.0.0.11@x b=127.0.0.12@y c=127.0.0.13@z")
+    assert "Warning" not in configure("add-node cluster d=127.0.0.14@x")
+    said = configure("add-node cluster e=127.0.0.15")
+    assert "delete cluster/nodes/e, and repeat the command with e=127.0.0.15@RACK" in said
+
+
 @pytest.mark.parametrize(
     ("line", "message"),
     [

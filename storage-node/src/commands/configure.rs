@@ -111,8 +111,9 @@ fn create(
         files.add_below(&Path::new(NODES).join(&machine.name), node);
     }
     files.create(dir)?;
+    let warning = rack_warning(machines, machines, dir).unwrap_or_default();
     Ok(format!(
-        "Created {0}. Keep it secret: it has the access key and the CA's key.\n\
+        "{warning}Created {0}. Keep it secret: it has the access key and the CA's key.\n\
          Copy each directory in {0}/{NODES} to its machine, and run `sudo sh NAME/install` there.\n\
          Clients find key, Region and endpoints in {0}/client.env.",
         dir.display()
@@ -134,8 +135,9 @@ fn add_node(dir: &Path, machine: &Machine, now: SystemTime) -> Result<String, Co
     let settings = settings::of_node(machine, &peers, &read_text(&template.join(SETTINGS))?);
     let target = dir.join(NODES).join(&machine.name);
     node_files(common, settings, issue(&authority, machine, now)?).create(&target)?;
+    let warning = rack_warning(slice::from_ref(machine), &peers, &target).unwrap_or_default();
     Ok(format!(
-        "Created {} with the keys and settings of {}.\nCopy it to its machine, and run `sudo sh {}/install` there.",
+        "{warning}Created {} with the keys and settings of {}.\nCopy it to its machine, and run `sudo sh {}/install` there.",
         target.display(),
         template.display(),
         machine.name
@@ -188,6 +190,23 @@ fn check_distinct(machines: &[Machine]) -> Result<(), ConfigureError> {
         }
     }
     Ok(())
+}
+
+/// Returns a warning if a node in `new` names no rack although another one in `all` does.
+///
+/// Such a node is a rack of its own. If it stands in a named rack, placement can put two replicas of a group there.
+/// The command does not refuse it, because the node may really stand alone.
+fn rack_warning(new: &[Machine], all: &[Machine], created: &Path) -> Option<String> {
+    let named = all.iter().find(|machine| machine.names_a_rack())?;
+    let Machine { name, host, .. } = new.iter().find(|machine| !machine.names_a_rack())?;
+    Some(format!(
+        "Warning: {} is in the rack {}, but {name} names no rack, and so is a rack of its own.\n\
+         If {name} shares a zone or site with another node, one failure can take two of three replicas.\n\
+         In that case, delete {}, and repeat the command with {name}={host}@RACK.\n\n",
+        named.name,
+        named.rack,
+        created.display()
+    ))
 }
 
 fn node_files(mut files: Files, settings: String, certificates: Files) -> Files {

@@ -58,6 +58,10 @@ pub struct Machine {
 }
 
 impl Machine {
+    pub(crate) fn names_a_rack(&self) -> bool {
+        self.rack != self.name
+    }
+
     pub(crate) fn address(&self, port: u16) -> String {
         let host = &self.host;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }

@@ -117,7 +117,7 @@ pub(super) fn of_node(machine: &Machine, peers: &[Machine], template: &str) -> S
     lines.chain(shared.map(|line| format!("{line}\n"))).collect()
 }
 
-/// The name and host of the node that has these settings.
+/// The name, host and rack of the node that has these settings.
 pub(super) fn machine_in(settings: &str) -> Option<Machine> {
     let value = |name: &str| {
         let found =
@@ -131,7 +131,8 @@ pub(super) fn machine_in(settings: &str) -> Option<Machine> {
             .find_map(|peer| peer.strip_prefix(name)?.strip_prefix('='))
     };
     let (host, _port) = value("STATOR_ADDRESS").or_else(listed)?.rsplit_once(':')?;
-    format!("{name}={host}").parse().ok()
+    let machine: Machine = format!("{name}={host}").parse().ok()?;
+    Some(Machine { rack: value("STATOR_RACK").unwrap_or(name).to_owned(), ..machine })
 }
 
 fn assignment(variable: &str, value: &str) -> String {
