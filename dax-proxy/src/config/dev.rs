@@ -44,7 +44,7 @@ pub struct DevArgs {
     peer_listen: SocketAddr,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
-    /// Where the node keeps its identity. Without it, the node has a new one after each start.
+    /// Where the node keeps its identity, and the attribute lists of DAX clients. Without it, restart those clients with the node.
     #[arg(long, env = "STATOR_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// Region that requests to the upstream are signed for.
