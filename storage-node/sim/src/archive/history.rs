@@ -272,5 +272,5 @@ fn a_leader_that_closes_over_a_transaction_is_caught() {
 #[test]
 #[ignore = "cargo xtask test --extended"]
 fn a_leader_that_tells_its_successors_nothing_is_caught() {
-    is_caught(Fault::NothingLogged, 0);
+    is_caught(Fault::NothingLogged, 1);
 }
