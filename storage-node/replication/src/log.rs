@@ -10,7 +10,7 @@
 //! - Every segment begins with the votes, purge points, floors and commit points of all groups, so any number of the oldest segments can go.
 //! - A segment goes when nobody needs an entry of it. If a group still needs entries of an old segment, the writer writes
 //!   them again in the newest. So a group without a majority holds nothing up, nor does one that this node no longer serves.
-//! - The [`watermark`] names only synced batches. Recovery refuses a log that lacks one of them.
+//! - The watermark names only synced batches. Recovery refuses a log that lacks one of them.
 //! - After a failed sync the writer writes nothing more until the log is opened again: the page cache no longer shows what
 //!   is on disk (Rebello and others, "Can Applications Recover from fsync Failures?", 2020).
 //!

@@ -4,7 +4,7 @@
 //!
 //! 1. A [`source`] yields batches of items, each with a [`goal`]: from the archive, a file, or a Scan.
 //! 2. [`goal`] compares the goal with the item as it is now. That gives a write, a conflict, or nothing.
-//! 3. [`run`] notes each write in the [`journal`], and [`write`] sends it, conditional on the values that it was decided on.
+//! 3. [`run`] notes each write in the [`journal`], and [`mod@write`] sends it, conditional on the values that it was decided on.
 //!
 //! A preview takes the first two steps, and [`tally`] shows what the third would do.
 
