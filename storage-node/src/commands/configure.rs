@@ -194,8 +194,8 @@ fn check_distinct(machines: &[Machine]) -> Result<(), ConfigureError> {
 
 /// Returns a warning if a node in `new` names no rack although another one in `all` does.
 ///
-/// Such a node is a rack of its own. If it stands in a named rack, placement can put two replicas of a group there.
-/// The command does not refuse it, because the node may really stand alone.
+/// Placement treats such a node as a failure domain of its own. If the node in fact shares a zone with another one,
+/// two replicas of a group can end up in that zone. This is no error, because the node may have a zone to itself.
 fn rack_warning(new: &[Machine], all: &[Machine], created: &Path) -> Option<String> {
     let named = all.iter().find(|machine| machine.names_a_rack())?;
     let Machine { name, host, .. } = new.iter().find(|machine| !machine.names_a_rack())?;
