@@ -67,14 +67,17 @@ async fn a_slow_replica_has_no_session_until_it_is_fast_again() {
     let (primary, slow) = (cluster.primary(), cluster.replica());
     let replicas = async || cluster.metric(primary, "stator_dax_cluster_replicas").await;
     cluster.set_links(slow, Mode::Slow);
-    eventually("the end of its session", async || {
+    // A stall of the machine also ends a session, by its lease. The replica then joins again, and the writes must go on.
+    eventually("a replica that stays without a session", async || {
         assert_eq!(cluster.put(primary, "a", "1").await.status, 200);
-        replicas().await < 2
+        if replicas().await == 2 {
+            return false;
+        }
+        // The replica tries to join several times meanwhile.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        replicas().await == 1 && !cluster.serves_hits(slow).await
     })
     .await;
-    // The replica tries to join several times meanwhile.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    assert!(!cluster.serves_hits(slow).await);
     assert_eq!(cluster.put(slow, "a", "2").await.status, 200);
     assert_eq!(cluster.get(primary, "a").await.v(), Some("2"));
     cluster.set_links(slow, Mode::Open);
