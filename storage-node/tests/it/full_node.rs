@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::harness::{Client, Cluster, eventually, pk};
-use crate::small_disk::{SmallDisk, item, put};
+use crate::small_disk::{FREE_MIB, SmallDisk, item, put};
 use crate::streams::set_stream;
 
 const TABLE: &str = "orders";
@@ -231,7 +231,10 @@ async fn a_paused_node_drops_a_deleted_table_and_keeps_its_votes() {
     rig.write(TABLE, 0..20, 1_000).await;
     // Its replicas are not readable after a start until they have caught up.
     rig.cluster.nodes[2].kill();
+    // A flush that was under way at the pause may have taken the space for a start.
+    rig.disk.leave_free(FREE_MIB);
     rig.cluster.nodes[2].start();
+    rig.wait_for_finding("warning", "redundancy is reduced").await;
     rig.client.call(rig.cluster.nodes[0].api, "DeleteTable", json!({"TableName": "large"})).await;
     eventually("freed", || async {
         assert!(!rig.has_two_voters_somewhere().await, "the node has given up a replica");

@@ -21,7 +21,7 @@ use crate::harness::{Client, Process, eventually, pk};
 use crate::streams::{TABLE, latest_stream, read_stream, set_stream};
 
 /// The free space on the full disk: enough for a start, and less than the reserve of a node with 54 MB of items.
-const FREE_MIB: u64 = 58;
+pub(crate) const FREE_MIB: u64 = 58;
 /// The size of a segment of the log.
 const SEGMENT_MIB: u64 = 16;
 /// A disk whose reserve exceeds [`FREE_MIB`] by a segment.
@@ -94,7 +94,7 @@ impl SmallDisk {
     }
 
     /// Extends or shortens the file of [`Self::fill`], so that about `free_mib` are free.
-    fn leave_free(&self, free_mib: u64) {
+    pub(crate) fn leave_free(&self, free_mib: u64) {
         self.fill_further(free_mib);
         self.release_mib(free_mib.saturating_sub(self.free_mib()));
     }
