@@ -74,7 +74,8 @@ class Endpoint:
 @contextlib.contextmanager
 def moto_server(log: pathlib.Path) -> Iterator[str]:
     [port] = free_ports(1)
-    command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
+    program = pathlib.Path(__file__).with_name("serve_moto.py")
+    command = [sys.executable, str(program), "-H", "127.0.0.1", "-p", str(port)]
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:
             eventually(lambda: "Running on" in log.read_text())
